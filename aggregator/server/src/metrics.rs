@@ -1,7 +1,7 @@
 //! The aggregator's metrics, in OpenMetrics text format.
 //!
 //! Metrics contain only counts, durations, agency names and job identifiers. This module must not access frames, sums
-//! or models, so that no metric depends on a record.
+//! or models, so that no metric depends on an agency's data.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -165,13 +165,12 @@ impl Metrics {
 
     /// Returns the error that currently prevents writes, if any.
     fn write_problem(&self) -> Option<String> {
-        let known = [&self.disk_problem, &self.object_store_problem].into_iter();
-        known
-            .filter_map(|known| known.lock().unwrap_or_else(PoisonError::into_inner).clone())
+        let problems = [&self.disk_problem, &self.object_store_problem].into_iter();
+        problems.filter_map(|problem| problem.lock().unwrap_or_else(PoisonError::into_inner).clone())
             .next()
     }
 
-    /// Sets the number of objects that the state records as lost.
+    /// Sets the number of objects that the database marks as lost: missing from the object store or changed in it.
     pub fn lost_objects(&self, count: usize) {
         self.lost_objects.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
@@ -188,12 +187,12 @@ impl Metrics {
         self.connected.get_or_create(&[("agency", agency.to_owned())]).set(0);
     }
 
-    /// Records the progress of a training job.
+    /// Records that a training job has `round` certified rounds, out of `rounds` in total.
     pub fn job(&self, id: &str, round: u32, rounds: u32) {
         let mut training = self.training.lock().unwrap_or_else(PoisonError::into_inner);
-        match training.iter_mut().find(|(known, ..)| known == id) {
-            Some((_, known, _)) if *known == round => return,
-            Some((_, known, _)) => *known = round,
+        match training.iter_mut().find(|(job_id, ..)| job_id == id) {
+            Some((_, certified, _)) if *certified == round => return,
+            Some((_, certified, _)) => *certified = round,
             None => training.push((id.to_owned(), round, rounds)),
         }
         let job = [("job_id", id.to_owned())];
@@ -228,7 +227,7 @@ impl Metrics {
     pub fn remove_job(&self, id: &str) {
         self.job_paused(id, None);
         let mut training = self.training.lock().unwrap_or_else(PoisonError::into_inner);
-        training.retain(|(known, ..)| known != id);
+        training.retain(|(job_id, ..)| job_id != id);
         let job = [("job_id", id.to_owned())];
         self.job.remove(&job);
         self.certified_by_job.remove(&job);
@@ -287,9 +286,9 @@ impl Metrics {
 }
 
 /// Replaces the stored error, and returns whether an outage began or ended.
-fn replace_problem(known: &Mutex<Option<String>>, problem: Option<&str>) -> bool {
-    let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
-    std::mem::replace(&mut *known, problem.map(str::to_owned)).is_some() != problem.is_some()
+fn replace_problem(stored: &Mutex<Option<String>>, problem: Option<&str>) -> bool {
+    let mut stored = stored.lock().unwrap_or_else(PoisonError::into_inner);
+    std::mem::replace(&mut *stored, problem.map(str::to_owned)).is_some() != problem.is_some()
 }
 
 impl MonitoringSource for Metrics {

@@ -13,22 +13,28 @@ use tributary_store::{Outage, OutageKind};
 use crate::blocking;
 use crate::runner::storing::Writer;
 
-/// How often the outcome of the jobs' own writes is read.
+/// How often the task checks whether a job's write to the object store has failed.
 const TICK: Duration = Duration::from_millis(500);
 
-/// Time between two probes during an outage, while jobs train, and otherwise. Each probe is a billed request to a bucket.
+/// Time between two probes (test writes) during an outage.
 const PROBE_IN_OUTAGE: Duration = Duration::from_secs(1);
+/// Time between two probes while jobs train.
 const PROBE_WITH_JOBS: Duration = Duration::from_secs(5);
+/// Time between two probes while no job trains. It is long because each probe is a billed request to a bucket.
 const PROBE_WHEN_IDLE: Duration = Duration::from_secs(30);
 
-/// How long an outage report is valid, and when it is renewed. A probe that times out delays the renewal.
+/// How long an outage report is valid. This far exceeds `REPORT_RENEWAL`, because a probe that times out delays the
+/// renewal.
 const REPORT_VALID: Duration = Duration::from_secs(40);
+/// Time between two renewals of an outage report.
 const REPORT_RENEWAL: Duration = Duration::from_secs(5);
 
-/// Monitors storage until the future is dropped. `process` is empty with SQLite, which has a single process.
+/// Monitors storage until the future is dropped. `process` is this process's name in the cluster. It is empty with
+/// SQLite, which has a single process.
 pub(crate) async fn watch(writer: Writer, process: String) -> Infallible {
     let (mut probe_failure, mut probed_at) = (None, None::<Instant>);
-    // `None` at first, so that the report of an earlier run of this process is withdrawn.
+    // The status last written to the database, and when it was written. It starts as `None` to force a first write, so
+    // that the report of an earlier run of this process is withdrawn.
     let mut reported = None::<(Option<Outage>, Instant)>;
     loop {
         let interval = if probe_failure.is_some() {

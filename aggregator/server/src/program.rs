@@ -1,4 +1,5 @@
-//! The program `aggregator`: the commands, joined with the service that `aggregator serve` runs.
+//! Entry point of the `aggregator` program. It runs the command line of `tributary_commands` and supplies the
+//! implementation of `aggregator serve`.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -13,7 +14,7 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
     run_matches(&command().get_matches_from(arguments))
 }
 
-/// Runs the subcommand of `matches`, which a subcommand of [`command`] has parsed.
+/// Runs the subcommand selected in `matches`, which must be one of the subcommands of [`command`].
 pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     tributary_commands::run(matches, |dir| Box::pin(serve(dir)))
 }

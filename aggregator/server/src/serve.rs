@@ -52,13 +52,14 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         }
         None => None,
     };
-    let pages = match &config.portal {
+    let portal_listener = match &config.portal {
         Some(settings) => Some((PortalListener::bind(&dir, settings).await?, settings)),
         None => None,
     };
     let sign_in =
         tributary_control_plane::identity::sign_in::SignIn::from_config(&config, dir.path())?;
-    // End lapsed single sign-on access before revocations are loaded and jobs resume.
+    // Revoke the access of users whose single sign-on membership has expired, before revocations are loaded and jobs
+    // resume.
     let service_actor = Actor::new(identity.clone(), SERVICE);
     let membership_check =
         membership::start(store.clone(), config.sign_in.clone(), service_actor.clone()).await?;
@@ -122,7 +123,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         }
     });
     tracing::info!(listen = %config.listen, "aggregator serves");
-    let pages = pages.map(|(listening, settings)| {
+    let portal_task = portal_listener.map(|(listening, settings)| {
         let (portal_identity, revocations) = (identity.clone(), trust.revocations());
         let trust = trust.clone();
         let portal = Portal::new(
@@ -182,7 +183,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     trust_watcher.abort();
     membership_check.abort();
     notices.abort();
-    pages.iter().for_each(|pages| pages.abort());
+    portal_task.iter().for_each(|task| task.abort());
     let stop_logged = match &outcome {
         Ok(()) => service_actor.log_event(&store, AuditEvent::ServiceStopped).await,
         Err(_) => Ok(()),

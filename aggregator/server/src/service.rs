@@ -1,4 +1,4 @@
-//! The gRPC service of the nodes: sessions for agencies.
+//! The gRPC service with which the agencies' nodes open sessions.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -90,7 +90,7 @@ impl Federation for FederationService {
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (frames, outgoing) = frame_queue();
-        let (keep, closed) = oneshot::channel();
+        let (close_guard, closed) = oneshot::channel();
         let (agency_name, to_node) = (agency.clone(), frames.clone());
         let opened = FromSession::Opened {
             id,
@@ -98,7 +98,7 @@ impl Federation for FederationService {
             address,
             hello,
             frames: to_node,
-            close_guard: keep,
+            close_guard,
         };
         frames
             .try_send(welcome())

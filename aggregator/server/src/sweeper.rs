@@ -17,15 +17,16 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(3 * 3600);
 /// Interval between checks of lost objects.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long startup waits to write the marker object that ties a new object store to this state. After a timeout, the
-/// first write retries it.
+/// How long startup waits to write the marker object that ties a new object store to this aggregator's database. After
+/// a timeout, the first write retries it.
 const BIND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Validates that the configured object store, or its absence, matches the state. Returns whether the store responded.
+/// Validates that the configured object store, or its absence, matches what the database expects. Returns whether the
+/// object store responded.
 ///
 /// # Errors
-/// On a mismatch or unusable settings, such as missing credentials. An unreachable store is not an error: its users
-/// wait for it.
+/// On a mismatch or unusable settings, such as missing credentials. An unreachable object store is not an error: the
+/// tasks that need it wait for it.
 pub async fn check_object_store(
     dir: &DataDir,
     config: &Config,
@@ -41,11 +42,11 @@ pub async fn check_object_store(
 
 /// Binds the object store, if there is one, to this aggregator's state and starts the background task. Call it after
 /// all startup checks, because it modifies the state.
-pub async fn start(store: Store, has_answered: bool, metrics: Arc<Metrics>) {
+pub async fn start(store: Store, object_store_responded: bool, metrics: Arc<Metrics>) {
     if store.objects_location().is_none() {
         return;
     }
-    if has_answered {
+    if object_store_responded {
         // The first sweep tries again and logs the error.
         let _ = timeout(BIND_TIMEOUT, store.bind_objects()).await;
     }

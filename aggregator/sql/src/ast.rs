@@ -68,6 +68,7 @@ pub(crate) enum Constant {
 pub(crate) enum Value {
     Number(f64),
     GroupKey(GroupKey),
+    /// An aggregate, with the optional condition that selects its rows.
     Aggregate(Aggregate, Option<Condition>, Location),
     /// An output column, by index.
     Output(usize),
@@ -92,6 +93,7 @@ pub(crate) enum Aggregate {
     WeightedSum(ColumnRef, ColumnRef),
     /// `WEIGHTED_AVG(column, weight)`.
     WeightedMean(ColumnRef, ColumnRef),
+    /// A quantile of the column, given as a fraction: 0.5 is the median.
     Quantile(ColumnRef, f64),
 }
 
@@ -145,7 +147,7 @@ impl ParsedQuery {
         let mut names = Names::default();
         self.outputs.iter().for_each(|output| output.value.collect_names(&mut names));
         self.filter.iter().for_each(|condition| condition.collect_names(&mut names));
-        self.groups.iter().for_each(|part| names.add(&part.column));
+        self.groups.iter().for_each(|key| names.add(&key.column));
         self.having.iter().for_each(|having| having.collect_names(&mut names));
         self.order.iter().for_each(|order| order.value.collect_names(&mut names));
         names.0
@@ -247,7 +249,7 @@ impl Value {
     fn collect_names(&self, names: &mut Names) {
         match self {
             Self::Number(_) | Self::Output(_) => {}
-            Self::GroupKey(part) => names.add(&part.column),
+            Self::GroupKey(key) => names.add(&key.column),
             Self::Aggregate(aggregate, filter, _) => {
                 aggregate.columns().into_iter().for_each(|name| names.add(name));
                 filter.iter().for_each(|condition| condition.collect_names(names));
@@ -271,7 +273,8 @@ impl Value {
 }
 
 impl Aggregate {
-    /// Returns the columns whose type matters, which excludes the person identifier.
+    /// Returns the columns whose type the schema must describe. The person identifier of `CountPersons` is not one of
+    /// them.
     fn columns(&self) -> Vec<&ColumnRef> {
         match self {
             Self::CountRows | Self::CountPersons(_) => Vec::new(),

@@ -134,15 +134,15 @@ impl<'a> Columns<'a> {
     pub(crate) fn resolve_time_part(
         &mut self,
         column_name: &str,
-        days: &TimeDomain,
+        domain: &TimeDomain,
         part: TimePart,
     ) -> ResolvedColumn<'a> {
-        let (min, max) = part.bounds(days.first, days.last);
+        let (min, max) = part.bounds(domain.first, domain.last);
         let (min, max) = (min as f64, max as f64);
         let column = column_name.to_owned();
         let time_column = Column::Time { column, part, min, max: distinct_upper_bound(min, max) };
-        // A date part gets a derived name, with primes appended if that name is taken.
-        let mut name = if part == TimePart::Unit(days.unit) {
+        // A date part gets a derived name, with apostrophes appended if that name is taken.
+        let mut name = if part == TimePart::Unit(domain.unit) {
             column_name.to_owned()
         } else {
             derived_name(part, column_name)
@@ -153,12 +153,12 @@ impl<'a> Columns<'a> {
         self.used_columns.insert(name.clone(), time_column);
         let kind = match part {
             TimePart::Unit(unit) => {
-                let values = days.values.as_ref().map(|values| {
+                let values = domain.values.as_ref().map(|values| {
                     let mut values = values.clone();
                     values.dedup_by_key(|value| part.extract(*value));
                     values
                 });
-                Kind::Time(TimeDomain { unit, values, ..days.clone() })
+                Kind::Time(TimeDomain { unit, values, ..domain.clone() })
             }
             TimePart::Field(_) => {
                 let values = (min as i64..=max as i64).map(|number| number as f64).collect();

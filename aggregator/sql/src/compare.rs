@@ -21,7 +21,8 @@ const MAX_LISTED_VALUES: usize = 8;
 /// A compiled comparison with an optional remark.
 pub(crate) struct CompiledComparison {
     pub(crate) filter: Filter,
-    /// The negated filter, if some rows are incomparable and match neither.
+    /// The filter for the comparison's negation. It is set only if some values cannot be compared with the constant, so
+    /// that their rows match neither the comparison nor its negation.
     pub(crate) negated_filter: Option<Filter>,
     pub(crate) remark: Option<Remark>,
 }
@@ -41,6 +42,7 @@ impl From<Filter> for CompiledComparison {
 }
 
 impl CompiledComparison {
+    /// Replaces the remark with `problem`, as a likely mistake, unless `is_plausible` is true.
     pub(crate) fn warn_unless(self, is_plausible: bool, problem: impl FnOnce() -> String) -> Self {
         let remark =
             if is_plausible { self.remark } else { Some(Remark::LikelyMistake(problem())) };
@@ -150,7 +152,7 @@ fn is_satisfiable(comparison: Comparison, operand: f64, min: f64, max: f64) -> b
 pub(crate) fn compare_date(
     name: &ColumnRef,
     column: String,
-    days: &TimeDomain,
+    domain: &TimeDomain,
     comparison: Comparison,
     text: &str,
 ) -> Result<CompiledComparison, Refusal> {
@@ -168,7 +170,7 @@ pub(crate) fn compare_date(
         );
         return refuse(name.location, problem);
     }
-    let part = TimePart::Unit(days.unit);
+    let part = TimePart::Unit(domain.unit);
     if part == TimePart::Unit(TimeUnit::Day) && !part.is_unit_start(moment) {
         let problem = format!(
             "{column_name} has no times, so compare it with a date only: '{text}' includes a time"
@@ -177,15 +179,15 @@ pub(crate) fn compare_date(
     }
     // The column's values are truncated to the start of their time unit. If the constant lies inside a unit, that
     // unit's values are earlier than it, so `<` becomes `<=` and `>=` becomes `>`.
-    let (unit_index, unit_start) = (part.extract(moment), part.is_unit_start(moment));
+    let (unit_index, is_unit_start) = (part.extract(moment), part.is_unit_start(moment));
     let is_equal = comparison == Comparison::Equal;
     let adjusted_comparison = match comparison {
-        Comparison::Less if !unit_start => Comparison::LessOrEqual,
-        Comparison::GreaterOrEqual if !unit_start => Comparison::Greater,
+        Comparison::Less if !is_unit_start => Comparison::LessOrEqual,
+        Comparison::GreaterOrEqual if !is_unit_start => Comparison::Greater,
         other => other,
     };
-    let (min, max) = part.bounds(days.first, days.last);
-    if is_equal && !unit_start {
+    let (min, max) = part.bounds(domain.first, domain.last);
+    if is_equal && !is_unit_start {
         // No truncated value can equal this timestamp, so build a filter that never matches.
         let compare_with_unit = |comparison| Filter::Compare {
             column: column.clone(),

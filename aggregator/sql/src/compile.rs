@@ -124,8 +124,9 @@ impl<'a> Builder<'a> {
             self.tables.push(Tally { rows: true, ..Tally::default() });
         }
         for tally in &mut self.tables {
-            // For one column, counting present values costs nothing beyond counting missing ones, and the two add up
-            // to the row count. With several columns or a mean, counting rows directly is cheaper.
+            // The product `[0, 0]` counts the non-missing values. For one column, that adds no sensitivity to the count
+            // of missing values, and the two counts add up to the row count. With several columns, or with `COUNT(*)`
+            // beside a sum or mean, counting rows directly is cheaper.
             match tally.moments.as_mut_slice() {
                 [moments] if !tally.rows || moments.products.is_empty() => {
                     tally.rows = false;
@@ -414,6 +415,8 @@ impl<'a> Builder<'a> {
             }
             Aggregate::Slope(y, x) => {
                 let (y, x) = (self.numeric_column(y)?, self.numeric_column(x)?);
+                // The slope needs the sum of squares of `x` only. The pair of columns is sorted by name, so `x` may be
+                // either the first or the second.
                 let square = if x < y { [2, 0] } else { [0, 2] };
                 let table =
                     self.add_sums(filter, sorted_pair(&x, &y), &[[1, 0], [0, 1], square, [1, 1]]);

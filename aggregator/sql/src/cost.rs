@@ -1,4 +1,4 @@
-//! The privacy cost of a query to each agency, as its budget ledger accounts it.
+//! The privacy cost of a query to each agency, as the agency's budget ledger computes it.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use tributary_job::Plan;
 /// Delta of a query and of the reference budget.
 pub const DELTA: f64 = 1e-6;
 
-/// Epsilon of the reference budget, a typical privacy budget as a fraction of which costs are displayed.
+/// Epsilon of the reference budget. Costs are displayed as a fraction of this typical privacy budget.
 const REFERENCE_EPSILON: f64 = 4.0;
 
 /// The privacy cost of one query.
@@ -17,7 +17,8 @@ const REFERENCE_EPSILON: f64 = 4.0;
 pub struct Cost {
     /// Epsilon of the query alone.
     pub epsilon: f64,
-    /// Fraction of an unused budget of epsilon 4, under the ledger's composition.
+    /// The fraction of an unused reference budget (epsilon 4) that the query consumes, under the budget ledger's
+    /// composition rule.
     pub budget_share: f64,
 }
 

@@ -1,8 +1,8 @@
 //! Compiles row conditions to the filters that nodes evaluate.
 //!
 //! SQL has three-valued logic: an incomparable cell such as `K` (kindergarten) in a column of school grades is neither
-//! above 6 nor at most 6. Value lists are two-valued, so each condition carries an explicit negation where that differs
-//! from its complement.
+//! above 6 nor at most 6. A filter that tests membership in a value list (`Filter::In`) has only two outcomes, so each
+//! condition carries an explicit negation where that differs from its complement.
 
 use std::collections::BTreeMap;
 
@@ -89,22 +89,22 @@ impl Builder<'_> {
     fn compare(
         &mut self,
         name: &ColumnRef,
-        is: Comparison,
+        comparison: Comparison,
         constant: &Constant,
     ) -> Result<FilterPair, Refusal> {
-        let CompiledComparison { filter: is, negated_filter: negation, remark } =
-            compare(&mut self.columns, name, is, constant)?;
+        let CompiledComparison { filter, negated_filter: negation, remark } =
+            compare(&mut self.columns, name, comparison, constant)?;
         let remark = match remark {
             Some(Remark::LikelyMistake(problem)) if !self.options.allows_unknown_values => {
                 return refuse(name.location, problem);
             }
             Some(Remark::LikelyMistake(text) | Remark::Note(text)) => text,
-            None => return Ok(FilterPair { positive: is, negation }),
+            None => return Ok(FilterPair { positive: filter, negation }),
         };
         if !self.remarks.contains(&remark) {
             self.remarks.push(remark);
         }
-        Ok(FilterPair { positive: is, negation })
+        Ok(FilterPair { positive: filter, negation })
     }
 }
 

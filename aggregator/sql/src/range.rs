@@ -25,7 +25,7 @@ pub(crate) fn compile_text_range(
     name: &ColumnRef,
     column: String,
     kind: &Kind,
-    is: Comparison,
+    comparison: Comparison,
     constant: &Constant,
 ) -> Result<CompiledComparison, Refusal> {
     let Kind::Text { values, numbers, days } = kind else {
@@ -39,9 +39,10 @@ pub(crate) fn compile_text_range(
     if let (Some(days), Constant::Text(text)) = (days, constant) {
         let part = TimePart::Unit(days.unit);
         let (column, _) = columns.resolve_time_part(column_name, days, part);
-        return compare_date(name, column, days, is, text);
+        return compare_date(name, column, days, comparison, text);
     }
-    // The literal `'9'` is compared numerically, unless the column holds numeric codes such as `007`.
+    // A quoted number such as `'9'` is compared numerically, unless it or a value of the column is a numeric code such
+    // as `007`.
     let are_codes = values.iter().flatten().any(|value| is_numeric_code(value));
     let is_number =
         matches!(constant, Constant::Number(..)) || (!are_codes && !is_numeric_code(text));
@@ -50,19 +51,19 @@ pub(crate) fn compile_text_range(
         return match (as_number, numbers) {
             (Some(operand), Some(bounds)) => {
                 columns.use_as_numbers(name, &column, *bounds)?;
-                Ok(Filter::Compare { column, is, to: operand }.into())
+                Ok(Filter::Compare { column, is: comparison, to: operand }.into())
             }
             _ => refuse(
                 name.location,
                 format!(
-                    "{column_name} has too many values for a range: name some, as in {column_name} IN ('a', 'b')"
+                    "{column_name} has too many values for a range: list the wanted values, as in {column_name} IN ('a', 'b')"
                 ),
             ),
         };
     };
     let is_numeric_literal = matches!(constant, Constant::Number(..));
     let Some((compared_type, in_range)) =
-        classify_values(values, is, (text, as_number, is_numeric_literal))
+        classify_values(values, comparison, (text, as_number, is_numeric_literal))
     else {
         let problem = match constant {
             Constant::Number(..) => {
@@ -71,7 +72,7 @@ pub(crate) fn compile_text_range(
                 )
             }
             _ => format!(
-                "'{text}' is a date, but no value of {column_name} is written like one: '{}' is not",
+                "'{text}' is a date, but no value of {column_name} is written like a date: its first value is '{}'",
                 values.first().map_or("", String::as_str)
             ),
         };
@@ -79,17 +80,16 @@ pub(crate) fn compile_text_range(
     };
     columns.use_as_text(name, &column)?;
     let select_values = |wanted: bool| {
-        let select_values =
-            values.iter().zip(&in_range).filter(move |(_, is)| **is == Some(wanted));
+        let selected = values.iter().zip(&in_range).filter(move |(_, matches)| **matches == Some(wanted));
         Filter::In {
             column: column.clone(),
-            values: select_values.map(|(value, _)| value.clone()).collect(),
+            values: selected.map(|(value, _)| value.clone()).collect(),
         }
     };
     let incomparable: Vec<&str> = values
         .iter()
         .zip(&in_range)
-        .filter(|(_, is)| is.is_none())
+        .filter(|(_, matches)| matches.is_none())
         .map(|(value, _)| value.as_str())
         .collect();
     let remark = (!incomparable.is_empty()).then(|| {
@@ -109,7 +109,8 @@ pub(crate) fn compile_text_range(
 }
 
 /// Returns the comparison type and whether each value is in the range, with `None` for incomparable values. The
-/// constant is given as its text, its numeric value, and whether it was a numeric literal.
+/// constant is given as its text, its numeric value, and whether it was a numeric literal. Returns `None` if the
+/// constant is a number or date with which no value can be compared.
 fn classify_values(
     values: &[String],
     comparison: Comparison,

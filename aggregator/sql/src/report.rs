@@ -28,6 +28,8 @@ impl Report<'_> {
         let answer = self.answer;
         let mut columns = Vec::new();
         for (index, name) in answer.columns.iter().enumerate() {
+            // The role `group` marks a `GROUP BY` key, and `figure` a computed statistic. The roles `low` and `high`
+            // mark the ends of a statistic's interval. These JSON values are fixed.
             let role = match answer.rows.first().and_then(|row| row.get(index)) {
                 Some(AnswerValue::Group(_)) => Some("group"),
                 Some(AnswerValue::Figure(_)) => Some("figure"),

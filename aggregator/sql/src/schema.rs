@@ -31,9 +31,11 @@ pub enum Kind {
     Text {
         /// All possible values, if listed.
         values: Option<Vec<String>>,
-        /// Bounds of the numeric values, if non-numeric cells may count as missing.
+        /// The minimum and maximum of the numeric values, if a query may use the column as numbers. Non-numeric cells
+        /// then count as missing.
         numbers: Option<(f64, f64)>,
-        /// The range of the date values, if other cells may count as missing.
+        /// The range of the date values, if a query may use the column as dates. Cells that are not dates then count as
+        /// missing.
         days: Option<TimeDomain>,
     },
 }

@@ -45,21 +45,21 @@ pub(crate) async fn check_settings(
 /// Acquires a lease. Also returns a closure that describes this process, because its keys may change while it runs.
 ///
 /// # Errors
-/// Fails if another process uses the database and either lacks a `[cluster]` section, if their settings differ, or if
-/// this process lacks the others' release signing key.
+/// Fails if another process uses the database and one of the two lacks a `[cluster]` section, if their settings differ,
+/// or if this process lacks the others' release signing key.
 pub(super) async fn join(
     dir: &DataDir,
     config: &Config,
     store: &Store,
     trust: Arc<Trust>,
 ) -> anyhow::Result<(Arc<Cluster>, impl Fn() -> Process + Clone + use<>)> {
-    let (is_alone, since) = (config.cluster.is_none(), unix_now());
+    let (is_standalone, since) = (config.cluster.is_none(), unix_now());
     let name = config
         .cluster
         .as_ref()
         .map_or_else(|| default_process_name(dir), |own| own.address.clone());
-    let others = wait_for_compatible_processes(store, &name, is_alone).await?;
-    if !is_alone {
+    let others = wait_for_compatible_processes(store, &name, is_standalone).await?;
+    if !is_standalone {
         share_release_key(dir, &others)?;
     }
     let shared = SharedSettings::new(config, dir.path())?;
@@ -68,7 +68,7 @@ pub(super) async fn join(
     let describe = move || Process {
         name: name.clone(),
         run_id,
-        is_standalone: is_alone,
+        is_standalone,
         since,
         software: env!("CARGO_PKG_VERSION").to_owned(),
         authority: sha256(trust.authorities().trusted_pem().as_bytes()),
@@ -90,13 +90,13 @@ pub(super) async fn join(
 async fn wait_for_compatible_processes(
     store: &Store,
     name: &str,
-    is_alone: bool,
+    is_standalone: bool,
 ) -> anyhow::Result<Vec<Process>> {
     let until = Instant::now() + LEASE + RENEWAL_INTERVAL;
     loop {
         let mut others = store.processes().await?;
         others.retain(|other| other.name != name);
-        let Some(other) = others.iter().find(|other| is_alone || other.is_standalone) else {
+        let Some(other) = others.iter().find(|other| is_standalone || other.is_standalone) else {
             return Ok(others);
         };
         if Instant::now() >= until {

@@ -39,20 +39,20 @@ impl Member {
     ) -> anyhow::Result<Self> {
         let (mut relay, mut listener) = (None, None);
         if let Some(settings) = &config.cluster {
-            let at = settings.listen.map_or(settings.address.clone(), |at| at.to_string());
-            listener = Some(TcpListener::bind(&at).await.map_err(|error| {
+            let address = settings.listen.map_or(settings.address.clone(), |address| address.to_string());
+            listener = Some(TcpListener::bind(&address).await.map_err(|error| {
                 let advice = tributary_daemon::machine::listen_advice(&error);
                 anyhow::anyhow!(
-                    "[cluster]: listening on {at} for other processes: {error}; {advice}"
+                    "[cluster]: listening on {address} for other processes: {error}; {advice}"
                 )
             })?);
             relay = Some(Relay::new(&identity.to_pkcs8())?);
         }
         let store = dir.store().await?;
         let (cluster, describe) = joining::join(dir, config, &store, trust).await?;
-        let (own, lease_cluster, at) = (describe(), cluster.clone(), store.clone());
-        let lease = tokio::spawn(async move { lease_cluster.keep_lease(&at, describe).await });
-        Ok(Self { cluster, relay, listener, process: own, store, lease })
+        let (this_process, lease_cluster, lease_store) = (describe(), cluster.clone(), store.clone());
+        let lease = tokio::spawn(async move { lease_cluster.keep_lease(&lease_store, describe).await });
+        Ok(Self { cluster, relay, listener, process: this_process, store, lease })
     }
 
     /// Accepts relayed sessions and runs `serve` to listen for agencies, until an error occurs. `serve` ends when

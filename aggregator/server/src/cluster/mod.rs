@@ -18,7 +18,8 @@ use tributary_store::{Process, Store, StoreError};
 pub(crate) use joining::check_settings;
 pub(crate) use member::Member;
 
-/// Time for which a process keeps its jobs without renewing its lease. Nodes leave a frozen process after 12 s.
+/// Time for which a process keeps its jobs without renewing its lease. Nodes disconnect from an unresponsive process
+/// after 12 s.
 const LEASE: Duration = Duration::from_secs(10);
 
 /// Interval between lease renewals.
@@ -101,8 +102,9 @@ impl Cluster {
         self.remote_agencies.borrow().get(agency).cloned()
     }
 
-    /// Returns whether this process may take over jobs whose owner's lease has expired. It may not just after its own
-    /// lease expired: after a database outage, the others are about to renew theirs.
+    /// Returns whether this process may take over jobs whose owner's lease has expired. If its own lease has expired
+    /// before, it must first hold the renewed lease for half a lease period: after a database outage, the others are
+    /// about to renew theirs.
     pub(crate) fn may_take_over(&self) -> bool {
         let state = self.lease_state.borrow();
         state.held_since.is_some_and(|since| !state.has_lapsed || since.elapsed() >= LEASE / 2)
@@ -127,8 +129,8 @@ impl Cluster {
         self.wait_until(|state| !state.others.iter().any(|other| other == process)).await;
     }
 
-    /// Runs cluster-wide work while this process is the leader, which is the first process by name. Two may briefly
-    /// overlap.
+    /// Runs cluster-wide work while this process is the leader, which is the first process by name. Two processes may
+    /// briefly both act as leader.
     pub(crate) async fn run_while_leader<F: Future>(&self, work: impl Fn() -> F) -> F::Output {
         let is_leader = |state: &LeaseState| {
             let has_earlier_name = state.others.iter().any(|other| *other < self.name);

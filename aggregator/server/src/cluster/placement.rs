@@ -1,8 +1,8 @@
 //! Assigns jobs and agency sessions to processes.
 //!
 //! Jobs linked by common agencies form a group. One process owns a group and its agencies' sessions, which keeps
-//! scheduling and node state in one place. Every process computes the same placement from the same rows. This module is
-//! independent of the store, sessions and clocks.
+//! scheduling and node state in one place. Every process computes the same placement from the same database rows. This
+//! module is independent of the store, sessions and clocks.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -33,6 +33,7 @@ pub(crate) fn place_jobs<'a>(
     jobs: &[OpenJob<'a>],
     sessions: &HashMap<&'a str, &'a str>,
 ) -> Placement<'a> {
+    // The number of training jobs that each process owns.
     let mut load: HashMap<&str, usize> = HashMap::new();
     for owner in jobs.iter().filter(|job| !job.is_query).filter_map(|job| job.owner) {
         *load.entry(owner).or_default() += 1;
@@ -41,10 +42,10 @@ pub(crate) fn place_jobs<'a>(
     for group in groups(jobs) {
         let members = || group.iter().map(|index| &jobs[*index]);
         let agencies = || members().flat_map(|job| job.agencies);
-        let begun = members().filter(|job| job.has_started);
+        let started_jobs = members().filter(|job| job.has_started);
         // Running jobs stay with their owner.
         let assigned_process =
-            begun.clone().chain(members()).find_map(|job| job.owner).or_else(|| {
+            started_jobs.clone().chain(members()).find_map(|job| job.owner).or_else(|| {
                 let training = members().filter(|job| !job.is_query).count();
                 // A group with only queries ignores the processes' training load, because a query finishes faster than
                 // sessions can move to another process.
@@ -63,7 +64,7 @@ pub(crate) fn place_jobs<'a>(
             .agency_processes
             .extend(agencies().map(|agency| (agency.as_str(), assigned_process)));
         // Sessions stay with a running job's owner until the job is handed over.
-        for job in begun {
+        for job in started_jobs {
             let Some(owner) = job.owner.filter(|owner| *owner != assigned_process) else {
                 continue;
             };
@@ -106,8 +107,9 @@ mod tests {
     use super::*;
 
     /// Places jobs given as `agencies state owner`, where agencies are letters and the state is `waits` (queued
-    /// training job), `asks` (query) or `runs` (started job). Returns the process of each job and of agencies `a` to
-    /// `f`. All agencies but the last start at `B`.
+    /// training job), `asks` (query) or `runs` (started job). The optional owner is process `A` or `B`. Returns the
+    /// process of each job and of agencies `a` to `f`, as one letter each, or `-` for none. Initially, `a` to `e` are
+    /// connected to `B`, and `f` is disconnected.
     fn placed(jobs: &[&'static str]) -> (String, String) {
         let words: Vec<Vec<&str>> = jobs.iter().map(|job| job.split(' ').collect()).collect();
         let rosters = words.iter().map(|job| job[0].chars().map(String::from).collect::<Vec<_>>());

@@ -54,7 +54,7 @@ impl<'a> CapacityTracker<'a> {
         Self { limits, training: Vec::new(), jobs_by_agency: HashMap::new(), first_waiting: None }
     }
 
-    /// Counts a job that has begun.
+    /// Reserves the resources of a job that has started.
     pub(super) fn reserve(&mut self, job: Demand<'a>) {
         self.reserve_at_agencies(job);
         if !job.is_query {
@@ -62,8 +62,8 @@ impl<'a> CapacityTracker<'a> {
         }
     }
 
-    /// Admits a job to start on its turn, or returns what it waits for. `training_slots` returns a node's maximum
-    /// number of concurrent training jobs.
+    /// Admits the next job of the queue, or returns the reason why it must wait. `training_slots` returns a node's
+    /// maximum number of concurrent training jobs.
     pub(super) fn admit(
         &mut self,
         job: Demand<'a>,
@@ -72,8 +72,8 @@ impl<'a> CapacityTracker<'a> {
         let agency_shortage = job.agencies.iter().find_map(|agency| {
             let max_jobs =
                 if job.is_query { MAX_WAITING_QUERIES + 1 } else { training_slots(agency) };
-            let held = self.jobs_by_agency.get(&(agency.as_str(), job.is_query))?;
-            let first = held.first().filter(|_| held.len() >= max_jobs)?;
+            let jobs_ahead = self.jobs_by_agency.get(&(agency.as_str(), job.is_query))?;
+            let first = jobs_ahead.first().filter(|_| jobs_ahead.len() >= max_jobs)?;
             Some(format!(
                 "job {first} runs first: {agency} has reached its limit of {max_jobs} at a time"
             ))
@@ -95,7 +95,8 @@ impl<'a> CapacityTracker<'a> {
         Ok(())
     }
 
-    /// Returns why this machine has no capacity for the training job, if it has none. A single job is always admitted.
+    /// Returns why this machine has no capacity for the training job, if it has none. A job that would train alone is
+    /// always admitted.
     fn local_shortage(&self, job: Demand<'a>) -> Option<String> {
         let (first, Limits { jobs, memory }) = (self.training.first()?.id, self.limits);
         if self.training.len() >= jobs {
@@ -111,11 +112,11 @@ impl<'a> CapacityTracker<'a> {
             let Some(bytes) = other.memory else { return Some(format!("job {first} runs first")) };
             needed = needed.saturating_add(bytes);
         }
-        let (needed_mib, mib) = (needed.div_ceil(1 << 20), memory >> 20);
+        let (needed_mib, limit_mib) = (needed.div_ceil(1 << 20), memory >> 20);
         (needed > memory).then(|| {
             format!(
                 "job {first} runs first: together with the running jobs, this one would need {needed_mib} MiB of \
-                 memory, but the limit is {mib} MiB (`capacity.memory_mib`)"
+                 memory, but the limit is {limit_mib} MiB (`capacity.memory_mib`)"
             )
         })
     }
@@ -131,8 +132,9 @@ impl<'a> CapacityTracker<'a> {
 mod tests {
     use super::*;
 
-    /// Returns the admission result of each training job, given as name, agencies (letters) and MiB. Agency `b` has two
-    /// slots.
+    /// Returns the admission result of each training job, given as name, agencies (letters) and MiB. A result is the
+    /// reason to wait, or empty for an admitted job. The machine allows `jobs` jobs and 100 MiB. Agency `b` has two
+    /// slots, and the others have one.
     fn admission_results(jobs: usize, all: &[(&str, &str, Option<u64>)]) -> Vec<String> {
         let rosters = all.iter().map(|job| job.1.chars().map(String::from).collect::<Vec<_>>());
         let rosters: Vec<_> = rosters.collect();

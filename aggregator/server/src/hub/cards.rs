@@ -53,7 +53,7 @@ impl Hub {
         }
     }
 
-    /// Requests dataset cards. Only nodes that support cards advertise them.
+    /// Requests dataset cards. No version check is needed, because only nodes that support cards advertise them.
     fn request_cards(&self, agency: &str, datasets: Vec<String>) {
         let Some(session) = self.sessions.get(agency) else { return };
         for dataset in datasets.into_iter().filter_map(|name| DatasetName::new(name).ok()) {
@@ -78,6 +78,7 @@ impl Hub {
             }
             Err(error) => {
                 if error.is::<StoreError>() {
+                    // The next tick then treats the session as new and requests the card again.
                     self.recorded_sessions.0.remove(agency);
                 }
                 // Truncate the error, because it may quote the card that the agency sent.
@@ -90,10 +91,10 @@ impl Hub {
     async fn verify_and_store_card(&self, agency: &str, card: Card) -> anyhow::Result<String> {
         let Card { dataset, card, signature } = card;
         let agencies = self.store.agencies().await?;
-        let known = agencies.iter().find(|known| known.name == agency);
-        let Some(known) = known else { anyhow::bail!("the agency is not enrolled") };
-        let (about, key) = ((agency, dataset.as_str()), VerifyingKey(known.signing_key));
-        catalogue::verify_card(about, &key, &card, &signature).map_err(anyhow::Error::msg)?;
+        let enrolled = agencies.iter().find(|enrolled| enrolled.name == agency);
+        let Some(enrolled) = enrolled else { anyhow::bail!("the agency is not enrolled") };
+        let (agency_and_dataset, key) = ((agency, dataset.as_str()), VerifyingKey(enrolled.signing_key));
+        catalogue::verify_card(agency_and_dataset, &key, &card, &signature).map_err(anyhow::Error::msg)?;
         let hash = card_digest(&card).0;
         let card = SignedCard { text: String::from_utf8(card)?, signature };
         let is_stored = self.store.put_card(agency, dataset.as_str(), &hash, &card).await?;
@@ -136,7 +137,7 @@ mod tests {
         (dir, Hub::new(store, identity, timeouts, Capacity::default()))
     }
 
-    /// Opens a session whose node names a card, or none.
+    /// Opens a session whose node advertises the dataset `flights`, with `card` as the hash of its dataset card.
     async fn open(hub: &mut Hub, id: u64, card: Option<[u8; 32]>) -> mpsc::Receiver<ToNode> {
         let name = DatasetName::new("flights").unwrap();
         let hello = Hello {

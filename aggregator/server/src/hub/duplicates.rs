@@ -1,9 +1,9 @@
 //! Detects two running copies of one agency's data directory, as when a node is migrated and the old one left running.
 //!
 //! Each node process reports its start time and budget ledger head. While one is connected, a copy is refused, with the
-//! reason, if its ledger is behind the known head or it started earlier. A copy with a longer ledger must first compare
-//! it with the known head, because it may be an old copy that spent budget independently. Nothing is persisted: after a
-//! restart, duplicates are detected again.
+//! reason, if its ledger is behind the last head known to the aggregator, or if it started earlier. A copy with a
+//! longer ledger must first compare it with the known head, because it may be an old copy that spent budget
+//! independently. Nothing is persisted: after a restart, duplicates are detected again.
 
 use std::collections::HashMap;
 
@@ -25,7 +25,7 @@ pub(super) struct DuplicateNodes {
 impl Hub {
     /// Returns whether a node must first verify that its longer ledger extends the known head. Only the agency can
     /// check this, and the agency's already connected node keeps its session meanwhile. If the process that was asked
-    /// to check connects again, it has passed.
+    /// to check connects again, its ledger has passed the check.
     pub(super) fn must_compare_ledger(
         &mut self,
         agency: &str,
@@ -41,9 +41,9 @@ impl Hub {
             && self.duplicates.asked_to_compare.insert(agency.to_owned(), process) != Some(process)
     }
 
-    /// Decides whether a session may open, and returns the message for the session that it replaces. Refuses it if a
-    /// connected copy takes precedence, or its software is too old to detect that it is a copy. `known` is the agency's
-    /// last known ledger head.
+    /// Decides whether a session may open, and returns the message for the session that it replaces. Refuses the new
+    /// session if a connected copy takes precedence, or if the new node's software is too old to detect that it is a
+    /// copy. `known` is the agency's last known ledger head.
     pub(super) fn admit_session(
         &mut self,
         agency: &str,

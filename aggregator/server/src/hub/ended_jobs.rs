@@ -20,6 +20,7 @@ pub(super) fn job_end_frame(job: [u8; 32]) -> ToNode {
 /// after a restart, and reading all jobs for each would delay rounds.
 #[derive(Debug, Default)]
 pub(super) struct StartedJobs {
+    /// Job identifiers by job hash; `None` until the cache is loaded.
     known: Option<HashMap<[u8; 32], String>>,
     /// Jobs that another process may have started since the cache was loaded.
     unread: BTreeSet<String>,
@@ -98,8 +99,8 @@ impl Hub {
         Ok(())
     }
 
-    /// Notifies a node of the end of jobs that still wait there. An unknown job does not count as ended, because an
-    /// older backup may have been restored.
+    /// Notifies a node of the end of jobs that still await approval at that node. An unknown job does not count as
+    /// ended, because an older backup may have been restored.
     pub(super) async fn notify_ended_waiting_jobs(
         &mut self,
         hello: &Hello,

@@ -33,6 +33,7 @@ impl StudyDelivery {
             self.ended = Some(Text::clipped(format!("the project {project} is closed")));
             return;
         }
+        // `member_of` strips the suffix that marks a revoked member, so the two names differ only after a revocation.
         let who = member_of(submitter);
         let what = match (who == submitter, &study.project) {
             (false, _) => "no longer has access",
@@ -55,16 +56,16 @@ impl Hub {
         let in_use: BTreeSet<String> = in_use.collect();
         let today = format_utc_date(unix_now());
         for known in &mut self.studies.all {
-            let Some(why) = known.delivery.ended.clone() else { continue };
+            let Some(reason) = known.delivery.ended.clone() else { continue };
             if known.study.until < today || in_use.contains(&hex::encode(known.hash)) {
                 continue;
             }
             for (agency, session) in &self.sessions {
-                let knows = known.is_known_to(agency);
-                if !knows || known.delivery.notified_sessions.get(agency) == Some(&session.id) {
+                let agency_knows_study = known.is_known_to(agency);
+                if !agency_knows_study || known.delivery.notified_sessions.get(agency) == Some(&session.id) {
                     continue;
                 }
-                let end = StudyOffer { ended: Some(why.clone()), ..known.offer.clone() };
+                let end = StudyOffer { ended: Some(reason.clone()), ..known.offer.clone() };
                 if has_room(session) && session.frames.try_send(ToNode::StudyOffer(end)).is_ok() {
                     known.delivery.notified_sessions.insert(agency.clone(), session.id);
                 }

@@ -67,8 +67,8 @@ pub struct Hub {
     queue: Vec<QueuedJob>,
     /// The state of each waiting job, by identifier.
     waiting: HashMap<String, waiting::WaitingJob>,
-    /// Unfinished jobs whose tasks have exited. The progress that their nodes reported in hello frames is out of date,
-    /// so the nodes must reconnect when such a job resumes.
+    /// Unfinished jobs whose tasks have exited. The job progress that their nodes reported in hello frames is out of
+    /// date, so the nodes must reconnect when such a job resumes.
     interrupted_jobs: HashSet<String>,
     /// Jobs whose tasks have failed, and that are tried again later.
     set_aside: jobs::SetAside,
@@ -86,7 +86,7 @@ pub struct Hub {
     last_busy_retry: Instant,
     /// When the disk was last checked.
     last_disk_check: Option<Instant>,
-    /// Limits logging to one line a minute during a database outage, when every tick fails.
+    /// Restricts logging to one line a minute during a database outage, when every tick fails.
     outage_log_throttle: LogThrottle,
     /// Notified when a job is submitted.
     submitted: Arc<Notify>,
@@ -106,7 +106,7 @@ struct Session {
     hello: Hello,
     frames: mpsc::Sender<ToNode>,
     /// Dropping this sender stops the session's task.
-    _keep: oneshot::Sender<()>,
+    _close_guard: oneshot::Sender<()>,
 }
 
 impl Hub {

@@ -21,9 +21,9 @@ use super::waiting::Wait;
 #[derive(Debug, Default)]
 pub(super) struct ProjectMemberships(HashMap<String, HashMap<String, i64>>);
 
-/// Why a job of a project does not begin.
+/// The reason why a job of a project cannot start.
 pub(super) enum ProjectBlocker {
-    /// Agencies may yet join.
+    /// Some of the job's agencies have not joined the project, but still can.
     Waits(Wait),
     /// The project has ended, so no agency can join.
     Over(String),

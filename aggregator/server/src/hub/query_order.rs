@@ -42,7 +42,8 @@ mod tests {
     use super::*;
     use tributary_store::JobState;
 
-    /// Returns the identifiers of the queued queries in the order in which they start.
+    /// Returns the identifiers of the queued queries in the order in which they start. The identifier `job` denotes a
+    /// training job; all other entries are queries.
     fn start_order(mut queue: Vec<QueuedJob>) -> Vec<String> {
         let (mut query_order, mut started) = (QueryOrder::default(), Vec::new());
         while !queue.is_empty() {

@@ -1,6 +1,6 @@
 //! The periodic queue check, which resumes started jobs and determines why each of the remaining jobs waits.
 //!
-//! A job that an operator holds, or that waits for an agency, does not block the jobs behind it.
+//! A job that an operator has put on hold, or that waits for an agency, does not block the jobs behind it.
 
 use std::collections::{HashMap, HashSet};
 

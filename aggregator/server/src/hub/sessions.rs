@@ -77,9 +77,9 @@ impl Hub {
 
     pub(super) async fn on_message(&mut self, (event, permit): Message) -> anyhow::Result<()> {
         match event {
-            FromSession::Opened { id, agency, address, hello, frames, close_guard: keep } => {
+            FromSession::Opened { id, agency, address, hello, frames, close_guard } => {
                 return self
-                    .open_session(&agency, &address, Session { id, hello, frames, _keep: keep })
+                    .open_session(&agency, &address, Session { id, hello, frames, _close_guard: close_guard })
                     .await;
             }
             FromSession::Frame { id, agency, frame } if self.is_current(&agency, id) => {
@@ -177,7 +177,8 @@ impl Hub {
         }
     }
 
-    /// Closes a session at a job's request. A reason of `None` means that the node has stopped reading its frames.
+    /// Closes a session at a job's request. `why` is the reason to send to the node, or `None` if the node has stopped
+    /// reading its frames.
     pub(super) fn abort_session(&mut self, agency: &str, session: u64, why: Option<String>) {
         if !self.is_current(agency, session) {
             return;

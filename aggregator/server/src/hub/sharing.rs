@@ -14,7 +14,7 @@ use crate::cluster::placement::{OpenJob, Placement, place_jobs};
 use crate::runner::messages::Command;
 use crate::runner::storing::Writer;
 
-/// If two checks are further apart than this, a job may have started and ended unobserved.
+/// If two checks of the cluster's jobs are further apart than this, a job may have started and ended unobserved.
 const MAX_CHECK_GAP: Duration = Duration::from_secs(2);
 
 /// The hub's view of the jobs of all processes.
@@ -102,7 +102,7 @@ impl Hub {
                 let is_claimable =
                     owner.is_none() && (job.owner.is_none() || cluster.may_take_over());
                 if assigned_process != cluster.name {
-                    if is_owned_here && self.has_handed_over(&job.job) {
+                    if is_owned_here && self.try_hand_over(&job.job) {
                         self.store.release_job(&job.job, job.term).await?;
                         terms.remove(&job.job);
                     }
@@ -124,9 +124,9 @@ impl Hub {
             }
         }
         let remote_agencies =
-            process_by_agency.into_iter().filter(|(_, home)| *home != cluster.name);
+            process_by_agency.into_iter().filter(|(_, process)| *process != cluster.name);
         let remote_agencies: HashMap<_, _> =
-            remote_agencies.map(|(a, home)| (a.to_owned(), home.to_owned())).collect();
+            remote_agencies.map(|(a, process)| (a.to_owned(), process.to_owned())).collect();
         for (agency, process) in &remote_agencies {
             // The node reconnects and reports its state, and its session is relayed to the assigned process.
             if self.close_session(agency).is_some() {
@@ -166,8 +166,8 @@ impl Hub {
                 job.send(Command::HandOver { at_once: true });
             }
         }
-        for Ownership { job: id, has_started: has_begun, .. } in ownerships {
-            if *has_begun && cluster_jobs.started_jobs.insert(id.clone()) {
+        for Ownership { job: id, has_started, .. } in ownerships {
+            if *has_started && cluster_jobs.started_jobs.insert(id.clone()) {
                 self.started_jobs.add_unread(id);
             }
             if cluster_jobs.rosters.contains_key(id) {
@@ -186,8 +186,9 @@ impl Hub {
         Ok(())
     }
 
-    /// Returns whether a job has no task here. Otherwise asks the task to exit between two attempts.
-    fn has_handed_over(&mut self, id: &str) -> bool {
+    /// Returns `true` if the job has no task in this process. Otherwise asks the task to exit between two attempts, and
+    /// returns `false`.
+    fn try_hand_over(&mut self, id: &str) -> bool {
         let Some(job) = self.jobs.iter_mut().find(|job| job.id == id) else { return true };
         job.send(Command::HandOver { at_once: false });
         false

@@ -138,7 +138,7 @@ mod tests {
             withdrawals: Vec::new(),
             ledger: None,
         };
-        Session { id: 1, hello, frames: mpsc::channel(1).0, _keep: oneshot::channel().0 }
+        Session { id: 1, hello, frames: mpsc::channel(1).0, _close_guard: oneshot::channel().0 }
     }
 
     #[test]

@@ -23,10 +23,10 @@ pub(super) struct PendingWithdrawals(BTreeMap<(String, String), Withdrawal>);
 impl PendingWithdrawals {
     /// Replaces an agency's pending withdrawals with the complete list in its hello frame.
     pub(super) fn record_hello(&mut self, agency: &str, hello: &Hello) {
-        self.0.retain(|(known, _), _| known != agency);
+        self.0.retain(|(reporter, _), _| reporter != agency);
         for withdrawal in &hello.withdrawals {
-            let dataset = (agency.to_owned(), withdrawal.dataset.to_string());
-            self.0.insert(dataset, withdrawal.clone());
+            let key = (agency.to_owned(), withdrawal.dataset.to_string());
+            self.0.insert(key, withdrawal.clone());
         }
     }
 }
@@ -50,8 +50,8 @@ impl Hub {
         self.withdrawals.0.retain(|dataset, _| !known.contains(dataset));
         for _ in 0..MAX_WITHDRAWALS_PER_TICK {
             let Some(((agency, dataset), reported)) = self.withdrawals.0.pop_first() else { break };
-            let key = agencies.iter().find(|known| known.name == agency);
-            let key = key.map(|known| VerifyingKey(known.signing_key));
+            let key = agencies.iter().find(|enrolled| enrolled.name == agency);
+            let key = key.map(|enrolled| VerifyingKey(enrolled.signing_key));
             let digest = withdrawal_digest(&agency, &dataset, reported.unix_seconds);
             if key.is_none_or(|key| key.verify(&digest.0, &reported.signature).is_err()) {
                 tracing::warn!(%agency, %dataset, "ignored a withdrawal without a valid agency signature");

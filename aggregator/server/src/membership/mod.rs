@@ -97,6 +97,8 @@ impl MembershipService {
                 return Ok(reply(Some(issued.chain_pem)));
             }
         }
+        // The certificate's expiry, if the token comes from the device flow of single sign-on. It is `None` for other
+        // tokens.
         let expires_at =
             codes::allowed_until(&self.store, &token).await.map_err(unavailable_status)?;
         // Read the enrolment time before issuing the certificate. A certificate that predates its member's last
@@ -191,6 +193,8 @@ impl Membership for MembershipService {
         }
         let authorities = self.trust.authorities();
         let issuer = authorities.issuing().fingerprint().to_string();
+        // `renew_now` asks the client to renew early, because its certificate is not known to come from the authority
+        // that currently issues certificates.
         let (chain, renew_now) = match &parsed.certificate_request {
             Some(_) if presented.foreign => {
                 return Err(Status::failed_precondition(

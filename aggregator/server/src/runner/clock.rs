@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use tributary_coordinator::Now;
 
-/// Maximum idle time that is counted. The hub ticks five times a second, so a longer gap is the hub's delay and not an
-/// agency's.
+/// Maximum time that the clock counts for one wait for a command from the hub. The hub ticks five times a second, so a
+/// longer gap is the hub's delay and not an agency's.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(1);
 
 /// The elapsed time of a job, starting at 0.
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn computing_counts_and_waiting_for_hub_or_store_does_not() {
+    fn clock_counts_computation_caps_hub_waits_and_ignores_store_waits() {
         let after_a_minute = |update: fn(&mut Clock)| {
             let since = Instant::now().checked_sub(Duration::from_secs(60));
             let mut clock = Clock { counted: Duration::ZERO, updated_at: since };

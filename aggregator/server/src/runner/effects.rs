@@ -1,5 +1,5 @@
-//! Applies the effects (writes, frames and notes) that a job's coordinator returns. They are applied in order, so that
-//! state is durable before frames are sent.
+//! Applies the effects (database writes, outgoing frames and log messages) that a job's coordinator returns. They are
+//! applied in order, so that state is durable before frames are sent.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use super::Runner;
 use super::messages::Report;
 use super::scratch::StoredBlob;
 
-/// Maximum age of the stored progress that `status` shows while a round runs.
+/// Maximum age of the stored progress that `aggregator status` shows while a round runs.
 const MAX_PROGRESS_AGE: Duration = Duration::from_secs(1);
 
 impl Runner {
@@ -61,7 +61,7 @@ impl Runner {
     }
 
     /// Makes a step durable. If the coordinator attached a checkpoint of the job log, which it does for steps that
-    /// cannot be undone, sends it to all connected agencies.
+    /// cannot be undone, also sends that checkpoint to all connected agencies.
     async fn persist(&mut self, update: DurableUpdate) -> anyhow::Result<()> {
         let checkpoint = update.checkpoint.as_ref().and_then(|head| self.bridge.checkpoint(head));
         let aborted = update.entries.iter().any(|entry| entry.kind == KIND_ABORT);
@@ -133,7 +133,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Stores the progress that `status` shows. Writes are throttled, because a delay is harmless.
+    /// Stores the progress that `aggregator status` shows. Writes are throttled, because a delay is harmless.
     pub(super) async fn store_progress(&mut self) -> anyhow::Result<()> {
         if self.is_over || self.progress_stored_at.elapsed() < MAX_PROGRESS_AGE {
             return Ok(());

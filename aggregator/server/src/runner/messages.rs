@@ -34,7 +34,7 @@ impl Context {
 pub(crate) enum StartMode {
     /// A new job, which already holds the scheduling turn.
     Begin { manifest: Box<Manifest>, from_job: Option<String> },
-    /// A job that started in an earlier process, which waits for its turn.
+    /// A job that started earlier and is restored from the store. It waits for its turn.
     Restore(Box<tributary_store::Job>),
 }
 
@@ -64,7 +64,8 @@ pub(crate) enum Command {
         agency: String,
         card: String,
     },
-    /// Advances timers. A job that is no longer open in the store was cancelled.
+    /// Advances timers. `is_open` is whether the store lists the job as unfinished. If it does not, the task checks
+    /// whether the job was cancelled.
     Tick {
         is_open: bool,
     },
@@ -78,7 +79,7 @@ pub(crate) enum Command {
     Hold,
     /// Gives the job the turn.
     Proceed,
-    /// No further attempt begins in this process.
+    /// Prevents further attempts from starting in this process, which is shutting down.
     Drain,
     /// Hands the job over to another process as soon as no work would be lost, or immediately (`at_once`) if that
     /// process already owns the job.
@@ -134,7 +135,8 @@ impl View {
 pub(crate) enum Report {
     /// A job's [`View`] has changed.
     Changed,
-    /// Asks the hub to close a session. A reason of `None` means that the node has stopped reading frames.
+    /// Asks the hub to close a session. `why` is the reason to send to the node, or `None` if the node has stopped
+    /// reading frames.
     AbortSession { agency: String, session: u64, why: Option<String> },
 }
 

@@ -40,11 +40,11 @@ struct Runner {
     links: HashMap<String, Link>,
     sources: sources::Sources,
     started_at: Instant,
-    /// The stage at the last metrics update.
+    /// The coordinator's protocol stage at the last metrics update.
     stage: &'static str,
     stage_started_at: Instant,
     round_started_at: Instant,
-    /// The progress that was last written for `status`, and when.
+    /// The progress that was last written for `aggregator status`, and when.
     stored_progress: String,
     progress_stored_at: Instant,
     is_over: bool,

@@ -185,8 +185,8 @@ async fn load_predecessor(
     }
 }
 
-/// Builds a job's `Bridge`, which converts between network frames and the coordinator's messages, with its starting
-/// model and coordinator setup.
+/// Builds a job's `Bridge`, which converts between network frames and the coordinator's messages. Also returns the
+/// job's starting model and the coordinator's setup.
 fn coordinator_inputs(
     context: &Context,
     job: &Job,
@@ -194,7 +194,8 @@ fn coordinator_inputs(
 ) -> anyhow::Result<(Bridge, Option<StartModel>, Setup)> {
     let (writer, configured_timeouts) = (&context.writer, context.timeouts);
     let timeouts = if job.spec().is_query() {
-        // An analysis round processes every row, so it keeps the training timeout. An SQL query gets a step's timeout.
+        // An analysis round processes every row, so it keeps the training timeout. An SQL query gets the timeout of a
+        // single protocol step.
         let train = if job.plan().is_analysis {
             configured_timeouts.train
         } else {

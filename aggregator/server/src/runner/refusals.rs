@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_study_whose_last_day_has_passed_is_named() {
+    async fn refusals_are_explained_and_an_expired_study_is_named() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let toy = include_str!("../../../../simulations/scenarios/toy-job.toml");
@@ -76,6 +76,8 @@ mod tests {
             let stored = StoredStudy { hash, text, submitter, at: 1, ended_at: None };
             store.put_study(&stored).await.unwrap();
         }
+        // Each case has the repeated byte of the study's hash (`01` has expired, `02` has not), the node's refusal, and
+        // the expected text with its explanation.
         for (study, code, expected) in [
             (
                 "01",

@@ -35,7 +35,8 @@ pub(crate) struct Writer {
     term: Option<i64>,
     /// The writes that wait for the store.
     stalled: Arc<StalledWrites>,
-    /// Queues writers in order. SQLite allows one writer and would make the others sleep and poll.
+    /// Queues writers in order. SQLite allows one writer at a time, and without this lock the others would sleep and
+    /// poll.
     write_lock: Arc<Mutex<()>>,
 }
 

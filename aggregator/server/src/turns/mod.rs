@@ -1,18 +1,18 @@
 //! Time-slices jobs that share an agency. A node computes for one job at a time, so only the job that has the *turn*
 //! runs attempts. Jobs without a common agency run concurrently.
 //!
-//! A query waits for at most one attempt of each training job. Consecutive queries get as much time as that attempt
-//! took, and training jobs share time about evenly. This module is independent of sessions, tasks and clocks. Times are
-//! in milliseconds.
+//! A query waits for at most one attempt of each training job. Consecutive queries together get as much time as that
+//! attempt took, and training jobs share time about evenly. This module is independent of sessions, tasks and clocks.
+//! Times are in milliseconds.
 
 use std::collections::{HashMap, HashSet};
 
 use tributary_coordinator::{Timeouts, TurnReadiness};
 
-/// Number of step timeouts after which an unfinished query yields to training.
+/// Time after which an unfinished query yields to training, as a multiple of the timeout of one protocol step.
 const MAX_QUERY_STEPS: u64 = 4;
 
-/// While another query waits, an unresponsive agency gets the step timeout divided by this.
+/// A query that still awaits an agency's reply yields to the next query after the step timeout divided by this number.
 const SILENT_AGENCY_DIVISOR: u64 = 4;
 
 /// Returns the maximum time for which queries pause training, apart from finishing a running attempt.
@@ -203,6 +203,8 @@ fn should_yield(
         // The job's attempt is about to begin.
         (false, TurnReadiness::Ready) => false,
         (false, TurnReadiness::Running) => {
+            // A job with shorter attempts keeps the turn for about as long as one attempt of the next job takes. Its
+            // own attempt time is subtracted because its running attempt still finishes.
             let time_slice = next_job.last_attempt_millis.saturating_sub(job.last_attempt_millis);
             next_job.is_query || job.last_attempt_millis == 0 || held_for >= time_slice
         }

@@ -48,7 +48,8 @@ impl FakeJob {
     }
 }
 
-/// Simulates `time` milliseconds, checking that no agency is ever in two attempts.
+/// Simulates `time` milliseconds, checking that no agency is ever in two attempts at once. Returns the start times of
+/// each job's attempts.
 fn simulate(mut jobs: Vec<FakeJob>, time: u64) -> Vec<Vec<u64>> {
     let mut turns = Turns::default();
     for now in 0..time {
@@ -56,6 +57,7 @@ fn simulate(mut jobs: Vec<FakeJob>, time: u64) -> Vec<Vec<u64>> {
             job.attempt_end = None;
             job.proceed(now);
         }
+        // Decide repeatedly, because one decision can enable the next within the same millisecond.
         for _ in 0..3 {
             let entries: Vec<ScheduledJob> =
                 jobs.iter().filter_map(FakeJob::scheduler_entry).collect();
@@ -117,6 +119,8 @@ fn queries_share_the_duration_of_one_training_attempt_and_at_least_one_runs() {
 
 #[test]
 fn stalled_job_yields_its_turn() {
+    // Each case has the job that holds the turn, the state in which it stalls, the job that waits, and the time at
+    // which the first job must yield.
     for (name, stalled_readiness, other, expected_time) in [
         ("new", TurnReadiness::AwaitingReplies, "q2", 0),
         ("new", TurnReadiness::AwaitingReplies, "job", TIMEOUTS.train),

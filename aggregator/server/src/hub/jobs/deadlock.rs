@@ -19,7 +19,8 @@ pub(in crate::hub) struct SuspectedDeadlock {
 }
 
 impl Hub {
-    /// Offers jobs that wait for each other again, and ends the younger one if the nodes answer as before.
+    /// Repeats the offers of jobs that wait for each other, and fails the younger job if the nodes' replies confirm the
+    /// deadlock.
     pub(in crate::hub) async fn break_deadlock(&mut self) -> anyhow::Result<()> {
         // Check this before reading the jobs' reservations, so that the reservations are at least as recent as the
         // repeated offers.

@@ -57,7 +57,8 @@ impl RunningJob {
         let _ = self.commands.send(command);
     }
 
-    /// Sends a tick, unless the previous one is still unhandled.
+    /// Sends a tick, unless the previous one is still unhandled. `is_open` is whether the database lists the job as
+    /// unfinished.
     pub(super) fn tick(&mut self, is_open: bool) {
         if self.view().commands_handled >= self.last_tick_command {
             self.send(Command::Tick { is_open });

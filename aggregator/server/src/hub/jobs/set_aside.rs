@@ -1,5 +1,5 @@
-//! Fault isolation for jobs. A job whose task fails or cannot start is set aside: it reports the cause and is retried
-//! with backoff while other jobs continue. Nodes are still notified if it ends.
+//! Fault isolation for jobs. A job whose task fails or cannot start is set aside: its status shows the cause, and it is
+//! retried with backoff while other jobs continue. Nodes are still notified if it ends.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -13,8 +13,8 @@ use tributary_wire::session::{Hello, LedgerMark, ToNode};
 
 use super::Hub;
 
-/// The first manifest version whose nodes report their ledger head. The software version does not distinguish earlier
-/// builds.
+/// The first manifest version whose nodes report their ledger head. The software version cannot be used instead,
+/// because builds with and without this feature share a version number.
 const MIN_LEDGER_HEAD_VERSION: u32 = 10;
 
 /// Maximum time that a node needs to detect an outdated ledger and close its session.
@@ -97,8 +97,9 @@ impl Hub {
         }
     }
 
-    /// Records whether a session ended because of an outdated ledger, which is assumed if it ends soon after the head
-    /// was sent. `status` shows this, so that operators do not look for a network fault.
+    /// Records whether a session ended because of an outdated ledger. This is assumed if a node whose ledger is behind
+    /// disconnects soon after receiving the known head. `aggregator status` shows this cause, so that operators do not
+    /// look for a network fault.
     pub(super) async fn record_disconnect_cause(&mut self, agency: &str) {
         let sent_at = self.ledgers.head_sent_at.remove(agency);
         let is_outdated = sent_at.is_some_and(|at| at.elapsed() < MAX_DETECTION_TIME);
@@ -139,7 +140,7 @@ impl Hub {
 /// is a prefix of the other.
 pub(super) fn describe_ledger_lag(hello: &Hello, known_head: Option<LedgerMark>) -> Option<String> {
     let known_head = known_head?;
-    let node_ledger = match hello.ledger {
+    let lag = match hello.ledger {
         Some(node_ledger)
             if node_ledger.entries > known_head.entries || node_ledger == known_head =>
         {
@@ -151,9 +152,9 @@ pub(super) fn describe_ledger_lag(hello: &Hello, known_head: Option<LedgerMark>)
         Some(node_ledger) => {
             format!("has only {} of {} known entries", node_ledger.entries, known_head.entries)
         }
-        None => "is kept by an earlier version".to_owned(),
+        None => "is managed by older software".to_owned(),
     };
-    Some(format!("budget ledger {node_ledger}"))
+    Some(format!("budget ledger {lag}"))
 }
 
 /// Returns the refusal for a node whose software cannot compare its ledger with the known head. Such a node may run an

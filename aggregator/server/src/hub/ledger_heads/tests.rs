@@ -22,7 +22,8 @@ fn ledger_head(entries: u64) -> LedgerMark {
     LedgerMark { entries, mark: [entries as u8; 32] }
 }
 
-/// Opens a session with this process and ledger head, and returns the frames sent to it.
+/// Opens a session of the agency `nih`, and returns the frames sent to the node. `process` identifies both the node
+/// process and the session; a higher number means a later start.
 async fn open_session(
     hub: &mut Hub,
     process: u8,
@@ -43,8 +44,8 @@ async fn open_session(
     };
     let (frames, received) = mpsc::channel(8);
     let (agency, address) = ("nih".to_owned(), format!("10.0.0.{process}"));
-    let (id, keep) = (process.into(), oneshot::channel().0);
-    let opened = FromSession::Opened { id, agency, address, hello, frames, close_guard: keep };
+    let (id, close_guard) = (process.into(), oneshot::channel().0);
+    let opened = FromSession::Opened { id, agency, address, hello, frames, close_guard };
     hub.on_session(opened).await.unwrap();
     received
 }
@@ -160,7 +161,7 @@ async fn node_with_outdated_ledger_cannot_replace_connected_node() {
     close_session(&mut hub, 5).await;
     let mut older = open_session(&mut hub, 4, Some(ledger_head(5))).await;
     assert_eq!(older.try_recv(), Ok(ToNode::KnownLedger(Some(ledger_head(9)))));
-    // The node therefore ends the session, and `status` does not report it as a connection problem.
+    // The node therefore ends the session, and `aggregator status` does not report it as a connection problem.
     hub.store_ledger_heads().await;
     close_session(&mut hub, 4).await;
     let outdated = hub.store.outdated_ledgers().await.unwrap();

@@ -18,7 +18,8 @@ const REFRESH_SECONDS: u64 = 10;
 #[derive(Debug, Default)]
 pub(super) struct HiddenFromRequesters {
     by_requester: BTreeMap<String, HiddenDatasets>,
-    /// The store's `study_changes` value at the last refresh, and the time of that refresh in Unix seconds.
+    /// The store's change counters for new and for ended studies (`study_changes`) at the last refresh, and the time of
+    /// that refresh in Unix seconds.
     last_refresh: ((u64, u64), i64),
 }
 

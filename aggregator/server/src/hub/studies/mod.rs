@@ -25,7 +25,8 @@ use super::ended_studies::StudyDelivery;
 use super::project_membership::ProjectMemberships;
 use super::{Hub, Session};
 
-/// Studies are sent only while a node's queue is shorter than this, which leaves the rest for jobs.
+/// Studies are sent only while a node's frame queue is shorter than this, which leaves the remaining capacity for job
+/// frames.
 const MAX_QUEUED_FRAMES: usize = 16;
 
 /// Maximum number of answers stored per tick, because the hub routes no frames while it writes.
@@ -63,10 +64,11 @@ pub(super) struct KnownStudies {
 struct SessionStudies {
     /// The session identifier.
     id: u64,
-    /// Index of the next study to consider. Earlier ones were sent, are held, or do not concern the agency.
+    /// Index of the next study to consider. Earlier ones were sent, are withheld, or do not concern the agency.
     next_index: usize,
-    /// Indices of studies held until the agency joins their project, or while a project hides its dataset.
-    held: BTreeSet<usize>,
+    /// Indices of studies that are withheld until the agency joins their project, or while a project hides the agency's
+    /// dataset from the requester.
+    withheld: BTreeSet<usize>,
     /// Indices of studies that were sent with outdated requester details.
     outdated: BTreeSet<usize>,
     joined: ProjectMemberships,
@@ -155,8 +157,8 @@ impl KnownStudy {
         hello.manifest_version >= min_version.number()
     }
 
-    /// Marks an agency whose software is too old for a study with columns or a project, and returns whether the mark is
-    /// new. Other studies never get this mark.
+    /// Records `OUTDATED` as the answer of an agency whose software is too old for the study, and returns whether its
+    /// answer changed. This applies only to studies that list columns or belong to a project.
     fn mark_if_outdated(&mut self, agency: &str, hello: &Hello) -> bool {
         let has_only_basic_fields = self.study.columns.is_empty() && self.study.project.is_none();
         if has_only_basic_fields || self.can_be_read(hello) || !self.applies_to(agency, hello) {
@@ -200,7 +202,7 @@ impl KnownStudy {
 
     /// Returns whether the study is withheld until the agency joins its project, or until the agency's dataset becomes
     /// visible to the requester.
-    fn is_held(
+    fn is_withheld(
         &self,
         agency: &str,
         joined: &ProjectMemberships,
@@ -313,26 +315,26 @@ impl Hub {
             if session_studies.id != session.id {
                 *session_studies = SessionStudies { id: session.id, ..SessionStudies::default() };
             }
-            let SessionStudies { next_index: next, held, outdated, joined, .. } = session_studies;
+            let SessionStudies { next_index: next, withheld, outdated, joined, .. } = session_studies;
             outdated.retain(|index| {
                 let Some(known_study) = all.get_mut(*index) else { return false };
                 let is_offered = known_study.study.until >= today
                     && known_study.should_be_offered_to(agency, &session.hello);
                 is_offered && !known_study.send(agency, session)
             });
-            held.retain(|index| {
+            withheld.retain(|index| {
                 let Some(known_study) = all.get_mut(*index) else { return false };
                 let is_open =
                     known_study.study.until >= today && known_study.delivery.ended.is_none();
                 is_open
-                    && (known_study.is_held(agency, joined, hidden)
+                    && (known_study.is_withheld(agency, joined, hidden)
                         || !known_study.send(agency, session))
             });
             while let Some(known_study) = all.get_mut(*next) {
                 let is_open = known_study.study.until >= today;
                 if is_open && known_study.should_be_offered_to(agency, &session.hello) {
-                    if known_study.is_held(agency, joined, hidden) {
-                        held.insert(*next);
+                    if known_study.is_withheld(agency, joined, hidden) {
+                        withheld.insert(*next);
                     } else if !known_study.send(agency, session) {
                         break;
                     }
@@ -345,8 +347,8 @@ impl Hub {
         }
     }
 
-    /// Accepts an agency's answer to a study offered in this session. An agency may report a removed dataset without an
-    /// offer.
+    /// Accepts an agency's answer to a study offered in this session. An agency that has answered before may also
+    /// report that it has removed the dataset, even if the study was not offered in this session.
     pub(super) fn handle_study_reply(&mut self, agency: &str, reply: &StudyReply) {
         let Some(session) = self.sessions.get(agency) else { return };
         let KnownStudies {
@@ -373,7 +375,7 @@ impl Hub {
         }
         let known_study = known_study.filter(|(index, known_study)| {
             let was_processed =
-                *index < session_studies.next_index && !session_studies.held.contains(index);
+                *index < session_studies.next_index && !session_studies.withheld.contains(index);
             let was_offered = was_processed
                 && known_study.should_be_offered_to(agency, &session.hello)
                 && known_study.required_membership(agency).is_none();

@@ -50,8 +50,8 @@ async fn open_session_with_dataset(
         ledger: None,
     };
     let (frames, received) = mpsc::channel(64);
-    let (agency, address, keep) = ("nih".to_owned(), "?".to_owned(), oneshot::channel().0);
-    let opened = FromSession::Opened { id, agency, address, hello, frames, close_guard: keep };
+    let (agency, address, close_guard) = ("nih".to_owned(), "?".to_owned(), oneshot::channel().0);
+    let opened = FromSession::Opened { id, agency, address, hello, frames, close_guard };
     hub.on_session(opened).await.unwrap();
     hub.offer_studies().await;
     received
@@ -232,7 +232,7 @@ async fn a_study_that_names_columns_goes_to_software_that_can_read_it() {
     assert_eq!(answers(&hub, hash).await, ["waits"]);
 }
 
-/// Returns the end reason of each study that the node was notified of.
+/// Returns the end reason of each study that was sent to the node, or `open` for a study that has not ended.
 fn end_reasons(received: &mut mpsc::Receiver<ToNode>) -> Vec<String> {
     let frames = std::iter::from_fn(|| received.try_recv().ok());
     let end_reason_of = |frame| match frame {
@@ -253,7 +253,7 @@ async fn requester_revocation_reaches_only_agencies_that_have_the_study() {
     assert_eq!(end_reasons(&mut received), ["open"]);
     send_answer(&mut hub, 1, requested, StudyAnswer::Approved).await;
 
-    // The study does not end while an unfinished job of the requester needs it.
+    // The end of the study is not announced while an unfinished job of the requester needs the study.
     let toy = include_str!("../../../../../simulations/scenarios/toy-job.toml");
     let mut spec = JobSpec::from_toml(toy).unwrap();
     spec.study = Some(hex::encode(requested));
@@ -327,6 +327,7 @@ async fn an_older_study_is_not_offered_while_a_project_hides_the_dataset_from_it
     let (_dir, mut hub) = hub().await;
     request_study(&hub, &Study { title: "older".into(), dataset: "flights".into(), ..study() })
         .await;
+    // Ada, who requested the study, is replaced by Eve as the project's member.
     let project = project_toml("cardio", "hide_datasets = true").replace(ADA, EVE);
     apply_change(&hub.store, ProjectChange::Create(project)).await.unwrap();
     let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;

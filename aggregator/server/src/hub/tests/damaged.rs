@@ -40,7 +40,7 @@ async fn job_with_missing_predecessor_model_pauses_while_other_jobs_continue() {
     let manifest = store.job("long").await.unwrap().unwrap().manifest.unwrap();
     store.submit("old", "toy", "", "local", 1, None).await.unwrap();
     store.submit("next", "toy", "", "local", 2, Some("old")).await.unwrap();
-    // The predecessor has no stored model state.
+    // The job `next` continues training the model of the job `old`, which has no stored model state.
     for (job, state) in [("old", JobState::Failed), ("next", JobState::Training)] {
         let manifest = Some(manifest.replace("\"long\"", &format!("\"{job}\"")));
         let state = Some((state, String::new()));
@@ -97,7 +97,7 @@ async fn a_lost_object_shows_in_status_and_metrics_and_a_cancellation_frees_the_
 async fn nodes_are_notified_when_a_job_fails_to_resume() {
     let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
     fixture.cancel("short").await;
-    // The manifest names another signing key.
+    // Change the aggregator's signing key, so that it no longer matches the key in the job's manifest.
     fixture.identity = Arc::new(Identity::generate().unwrap());
     fixture.restart_on(fixture.hub.store.clone()).await;
     assert_eq!(fixture.state("long").await.0, JobState::Failed);

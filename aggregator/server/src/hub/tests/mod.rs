@@ -86,7 +86,8 @@ struct HubFixture {
 }
 
 impl HubFixture {
-    /// Connects all agencies, and offers a training job and then a query.
+    /// Connects all agencies, and offers a training job and then a query. Returns the fixture and the hashes of the two
+    /// jobs, in that order.
     async fn with_training_and_query() -> (Self, [u8; 32], [u8; 32]) {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
@@ -121,7 +122,8 @@ impl HubFixture {
         (fixture, training_job, query_job)
     }
 
-    /// Sets up a query that all agencies but the last have accepted, and submits a second one. No job trains.
+    /// Sets up a query that all agencies but the last have accepted, and submits a second one. No job trains. Returns
+    /// the fixture and the first query's hash.
     async fn with_two_queries() -> (Self, [u8; 32]) {
         let (mut fixture, training_job, first) = Self::with_training_and_query().await;
         fixture.cancel("long").await;
@@ -133,7 +135,8 @@ impl HubFixture {
         (fixture, first)
     }
 
-    /// Sets up a first query that awaits approval by the last agency's data steward, and offers a second query.
+    /// Sets up a first query that awaits approval by the last agency's data steward, and offers a second query. Returns
+    /// the fixture and the hashes of the first and the second query.
     async fn with_query_awaiting_approval() -> (Self, [u8; 32], [u8; 32]) {
         let (mut fixture, first) = Self::with_two_queries().await;
         fixture.refuse(AGENCIES.len() - 1, first, RefusalCode::NotApproved).await;
@@ -193,9 +196,9 @@ impl HubFixture {
             };
             let (frames, received) = frame_queue();
             let (agency, address) = (agency.to_owned(), "?".to_owned());
-            let keep = oneshot::channel().0;
+            let close_guard = oneshot::channel().0;
             let opened =
-                FromSession::Opened { id, agency, address, hello, frames, close_guard: keep };
+                FromSession::Opened { id, agency, address, hello, frames, close_guard };
             self.hub.on_session(opened).await.unwrap();
             self.received.push(received);
         }
@@ -237,7 +240,8 @@ impl HubFixture {
         self.settle().await;
     }
 
-    /// Accepts a job with a source statement for this dataset version and card, signed by `signer`.
+    /// Accepts a job with a source statement for this dataset version and card, signed with the key of the agency whose
+    /// index is `signer`.
     async fn accept_with(
         &mut self,
         agency: usize,
@@ -336,6 +340,7 @@ async fn valid_source_statements_are_stored_before_the_first_round() {
 
 #[tokio::test]
 async fn study_job_requires_a_source_statement_from_every_agency() {
+    // The last agency sends either no source statement, or one that is signed with the first agency's key.
     for signer in [None, Some(0)] {
         let (mut fixture, ..) = HubFixture::with_training_and_query().await;
         fixture.cancel("short").await;
@@ -379,9 +384,11 @@ async fn dataset_card_received_after_acceptance_is_stored_with_source_statement(
     fixture.hub.on_session(reported).await.unwrap();
     fixture.cancel("long").await;
     let stored = fixture.hub.store.sources("long").await.unwrap();
-    let cards: Vec<bool> =
+    // The marking `CUI//SP-PRVCY` occurs only in the dataset card. The source statement is stored twice: first without
+    // the card, and then with it.
+    let includes_card: Vec<bool> =
         stored.iter().map(|stored| stored.text.contains("CUI//SP-PRVCY")).collect();
-    assert_eq!(cards, [false, true]);
+    assert_eq!(includes_card, [false, true]);
 }
 
 #[tokio::test]
@@ -401,8 +408,8 @@ async fn query_awaiting_approval_does_not_block_training() {
 #[tokio::test]
 async fn query_awaiting_approval_yields_to_the_next_and_resumes() {
     let (mut fixture, first, next) = HubFixture::with_query_awaiting_approval().await;
-    let reported = fixture.hub.store.job("short").await.unwrap().unwrap().progress;
-    assert!(reported.contains("deferred by e (not-approved)"), "{reported}");
+    let progress = fixture.hub.store.job("short").await.unwrap().unwrap().progress;
+    assert!(progress.contains("deferred by e (not-approved)"), "{progress}");
     fixture.all_accept(next).await;
     assert_eq!(fixture.take_frames(), [ReceivedFrame::KeyAgreement(next)]);
     // The first query is approved while the second one runs.

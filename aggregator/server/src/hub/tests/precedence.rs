@@ -4,7 +4,8 @@
 use super::*;
 
 /// Offers two training jobs that deadlock. The first agency accepts the older job, the second agency accepts the
-/// younger job, and each refuses the other job as busy.
+/// younger job, and each refuses the other job as busy. Returns the fixture and the hashes of the older job (`long`)
+/// and the younger job (`second`).
 async fn deadlocked_jobs() -> (HubFixture, [u8; 32], [u8; 32]) {
     let (mut fixture, older, _) = HubFixture::with_training_and_query().await;
     fixture.cancel("short").await;
@@ -35,7 +36,7 @@ fn offers(fixture: &mut HubFixture, agency: usize) -> Vec<([u8; 32], Option<u64>
 }
 
 #[tokio::test]
-async fn the_younger_job_ends_if_nodes_answer_a_second_offer_as_before() {
+async fn younger_job_fails_if_repeated_offers_confirm_the_deadlock() {
     let (mut fixture, older, younger) = deadlocked_jobs().await;
     fixture.tick().await;
     let [(first, Some(younger_rank))] = offers(&mut fixture, 0)[..] else {
