@@ -25,7 +25,8 @@ async fn values_in_pieces_pass_the_conformance_suite() {
     on_sqlite_and_postgres(async |store| suite(&Store { piece_size: 1, ..store }).await).await;
 }
 
-/// Runs the whole suite against an empty store.
+/// Runs the whole suite against an empty store. The order matters, because later checks use the members and jobs that
+/// earlier checks create.
 pub(crate) async fn suite(store: &Store) {
     tokens_enrol_once(store).await;
     revoking_a_certificate_revokes_its_renewals(store).await;
@@ -41,7 +42,8 @@ pub(crate) async fn suite(store: &Store) {
     revoked_members::reused_name_inherits_no_jobs_or_studies(store).await;
 }
 
-/// Returns a certificate for this member and key that expires at Unix time 1000.
+/// Returns a certificate for this member and key that expires at Unix time 1000. Its serial number is `key` in
+/// hexadecimal.
 fn certificate(member: &str, key: u8, renewed_from: Option<u8>) -> NewCertificate {
     NewCertificate {
         member: member.to_owned(),
@@ -114,7 +116,7 @@ async fn revoking_a_certificate_revokes_its_renewals(store: &Store) {
     assert_eq!(renew("nasa", 0x25, 0x24).await, Err(CertificateRefusal::Revoked));
     // Another member's certificate with the same serial number is not an ancestor.
     assert_eq!(renew("nih", 0x26, 0x22).await, Ok(()));
-    // The number of valid certificates per member is limited.
+    // A member may have 16 valid certificates. Two are still valid (21 and 23), so 14 more reach the limit.
     for key in 0x40..0x40 + 13 {
         assert_eq!(renew("nasa", key, 0x23).await, Ok(()));
     }
@@ -124,7 +126,7 @@ async fn revoking_a_certificate_revokes_its_renewals(store: &Store) {
     let by_key = |key: u8| all.iter().find(|c| c.certificate.key == [key; 32]).unwrap();
     assert_eq!((by_key(0x24).issued_at, by_key(0x24).revoked_at), (80, Some(90)));
     assert_eq!(by_key(0x24).certificate, certificate("nasa", 0x24, Some(0x22)));
-    // An external certificate is stored only once.
+    // A certificate from an external certificate authority is stored only once.
     let foreign_certificate = certificate("nih", 0x70, None);
     store.put_foreign_certificate(&foreign_certificate, 85).await.unwrap();
     store.put_foreign_certificate(&foreign_certificate, 86).await.unwrap();
@@ -324,6 +326,7 @@ async fn catalogue_reflects_the_latest_offers(store: &Store) {
     let row = |dataset: &str, agency: &str, records, card: Option<&str>| {
         (dataset.to_owned(), agency.to_owned(), records, card.map(str::to_owned))
     };
+    // `put_offers` returns the datasets whose advertised card is not stored yet.
     let offers = [offer("toys", 7, None), offer("flights", 10, Some(1))];
     assert_eq!(store.put_offers("nih", &offers).await.unwrap(), ["flights"]);
     assert_eq!(
@@ -378,10 +381,11 @@ async fn studies_keep_the_newest_answer_of_each_agency(store: &Store) {
     assert!(store.put_study(&study(1)).await.unwrap());
     assert!(store.put_study(&study(2)).await.unwrap());
     assert!(!store.put_study(&study(1)).await.unwrap(), "the study is already stored");
+    // The counters are the newest study's row identifier and the number of studies that ended early.
     assert_eq!(store.study_changes().await.unwrap(), (2, 0));
     assert_eq!(store.studies().await.unwrap(), [study(2), study(1)]);
-    for (hash, is_new) in [(1, true), (1, false), (7, false)] {
-        assert_eq!(store.close_study(&[hash; 32], 5).await.unwrap(), is_new);
+    for (hash, was_open) in [(1, true), (1, false), (7, false)] {
+        assert_eq!(store.close_study(&[hash; 32], 5).await.unwrap(), was_open);
     }
     assert_eq!(store.study_changes().await.unwrap(), (2, 1));
     assert_eq!(store.studies().await.unwrap()[1].ended_at, Some(5));

@@ -37,6 +37,7 @@ async fn postgresql_accepts_every_statement() {
     let store = Store::create(&database(&postgres), Path::new("."), &KEY).await.unwrap();
     let mut sql_statements = statements(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
     assert!(sql_statements.len() > 100, "{}", sql_statements.len());
+    // Add one statement that PostgreSQL must reject, to show that this test detects rejections.
     let sqlite_only_statement = "INSERT OR IGNORE INTO own_record VALUES (1, '')";
     sql_statements.push(sqlite_only_statement.to_owned());
     let mut refused = Vec::new();

@@ -89,6 +89,8 @@ async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
             second.merge(&file("base"), &file("second")).await.unwrap();
             store.snapshot(&file("full")).await.unwrap();
             assert_same(&file("base"), &file("full")).await;
+            // The first incremental backup contains 4 new or changed jobs, the log entries and sums of 10 new rounds, 2
+            // new models and 1 new audit log entry.
             for (table, rows) in
                 [("job", 4), ("record", 10), ("published_sum", 10), ("state", 2), ("own_record", 1)]
             {
@@ -118,7 +120,7 @@ async fn merge_preserves_every_table_and_unrelated_base_gives_full_backup() {
 }
 
 #[tokio::test]
-async fn a_lost_object_is_named_in_backups_and_copies_and_can_be_put_back() {
+async fn lost_object_is_recorded_in_backups_and_copies_and_can_be_restored() {
     on_sqlite_and_postgres(async |store| {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| dir.path().join(name);
@@ -137,7 +139,8 @@ async fn a_lost_object_is_named_in_backups_and_copies_and_can_be_put_back() {
         let unchanged_backup = store.snapshot_since(&file("still"), Some(&base)).await.unwrap();
         assert_eq!(unchanged_backup.incomplete_jobs().count(), 1);
 
-        // The loss survives a restore and a move, and the other pieces are kept.
+        // The object is still recorded as lost after the backup is restored and copied to another store. The other
+        // pieces are kept.
         fs::copy(file("base"), file("restored")).unwrap();
         let restored = Store::open(&file("restored")).await.unwrap();
         assert_eq!(restored.check_objects().await.unwrap(), None);

@@ -26,7 +26,7 @@ pub(super) const JOB_LENGTHS_SQL: &str =
 /// A summary of the state that results from restoring a backup on top of the earlier backups on which it is based.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupIndex {
-    /// The migrations that the database had.
+    /// The versions of the migrations that had been applied to the database.
     schema: Vec<i64>,
     pub(super) own_record: LogHead,
     pub(super) jobs: BTreeMap<String, JobIndex>,

@@ -63,8 +63,8 @@ pub struct CopySummary {
 }
 
 impl Store {
-    /// Copies the state of the federation with this public key. No other process may use it meanwhile. The source is
-    /// then marked as moved, and cannot be opened until [`Store::reopen`] or [`Store::reopen_file`].
+    /// Copies the state of the federation with this public key. No other process may use the state meanwhile. The
+    /// source is then marked as moved, and cannot be opened until [`Store::reopen`] or [`Store::reopen_file`].
     ///
     /// # Errors
     /// If the destination is not empty, another process uses this state, or anything cannot be read, written or read
@@ -303,7 +303,7 @@ impl CopyEndpoint {
     }
 }
 
-/// Returns the last sequence number of each job log and of the audit log.
+/// Returns each job's identifier with the last sequence number of its log. The audit log has the empty identifier.
 async fn log_heads(tx: &mut Transaction) -> Result<Vec<(String, Option<i64>)>, StoreError> {
     let heads = "SELECT id, (SELECT max(sequence) FROM record WHERE record.job = job.id) FROM job
          UNION ALL SELECT '', max(sequence) FROM own_record ORDER BY 1";

@@ -80,6 +80,7 @@ impl Store {
                 self.copy_rows(&tables, jobs, base, &mut to).await?
             };
             self.embed_objects(&mut to).await?;
+            // After embedding, only lost objects still have a row in `object`.
             let lost = query_as::<(String, Vec<u8>)>("SELECT DISTINCT job, sha256 FROM object");
             for (job, name) in lost.fetch_all(&mut to).await? {
                 if let Some(job) = index.jobs.get_mut(&job) {

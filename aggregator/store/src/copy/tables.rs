@@ -62,6 +62,7 @@ async fn from_schema(with_pieces: bool) -> Result<Vec<Table>, StoreError> {
         memory_database.connect_with(SqliteConnectOptions::new().in_memory(true)).await?;
     schema::sqlite_migrator().run(&memory_database).await?;
     let (memory_database, mut tables) = (Pool::Sqlite(memory_database), Vec::new());
+    // The pattern excludes the internal tables `sqlite_*` and `_sqlx_migrations`.
     let names = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB '*sql*_*' ORDER BY rowid";
     for name in query_scalar::<String>(names).fetch_all(&memory_database).await? {
         if LOCAL_TABLES.contains(&name.as_str())
@@ -81,7 +82,8 @@ async fn from_schema(with_pieces: bool) -> Result<Vec<Table>, StoreError> {
 }
 
 impl Table {
-    /// Creates a table from each column's name, type and position in the primary key.
+    /// Creates a table from each column's name, type and 1-based position in the primary key (0 for a column outside
+    /// the key).
     fn new(
         name: String,
         column_info: Vec<(String, String, i64)>,
@@ -90,7 +92,7 @@ impl Table {
         let first_piece = FIRST_PIECES
             .iter()
             .find(|(table, _)| *table == name && !with_pieces)
-            .map(|column_info| column_info.1);
+            .map(|(_, column)| *column);
         let (mut columns, mut key_column_count) =
             (Vec::new(), column_info.iter().filter(|column| column.2 > 0).count());
         if ROWID_ORDERED_TABLES.contains(&name.as_str()) {

@@ -82,7 +82,7 @@ async fn postgres_and_sqlite_schemas_match() {
         (read_schema(sqlite_schema, &file).await, read_schema(postgres_schema, &server).await);
     assert!(sqlite_schema.contains("job.id text not null") && sqlite_schema.contains("job_open"));
     assert_eq!(sqlite_schema.symmetric_difference(&postgres_schema).collect::<Vec<_>>(), [""; 0]);
-    // A copy omits only the tables that locate large values.
+    // A copy omits only the tables that locate the pieces of large values, and `LOCAL_TABLES`.
     let copied: Vec<_> =
         tables::without_pieces().await.unwrap().into_iter().map(|table| table.name).collect();
     let tables = sqlite_schema.iter().filter_map(|column| Some(column.split_once('.')?.0));

@@ -51,7 +51,7 @@ impl Store {
         rows.iter().map(job_from_row).collect()
     }
 
-    /// Returns a job's state and reason, or `None` for an unknown job. Reads no large column.
+    /// Returns a job's state and the reason for that state, or `None` for an unknown job. Reads no large column.
     pub async fn job_state(&self, id: &str) -> Result<Option<(JobState, String)>, StoreError> {
         let row = query("SELECT state, reason FROM job WHERE id = $1")
             .bind(id)

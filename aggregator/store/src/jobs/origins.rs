@@ -26,7 +26,7 @@ pub struct ModelExport {
     pub job: String,
     /// Hash of the file.
     pub sha256: [u8; 32],
-    /// The recipient's role and name, or `local`.
+    /// The recipient as `role/name`, or `local` for a command that was run on the aggregator's machine.
     pub member: String,
     /// Time of the export, in Unix seconds.
     pub at: i64,
@@ -69,7 +69,7 @@ impl Store {
         Ok(result.rows_affected() > 0)
     }
 
-    /// All withdrawals, by agency and dataset.
+    /// Returns all withdrawals, sorted by agency and dataset.
     pub async fn withdrawals(&self) -> Result<Vec<StoredWithdrawal>, StoreError> {
         let select =
             "SELECT agency, dataset, at, signature FROM withdrawal ORDER BY agency, dataset";

@@ -86,7 +86,7 @@ impl Store {
     /// Returns the current outages, ordered by process.
     pub async fn outages(&self) -> Result<Vec<Outage>, StoreError> {
         let clock = self.pool.clock();
-        // The report of a process that has died ends with its lease.
+        // Ignore the report of a process whose lease has expired, because that process may have died.
         let select = format!(
             "SELECT process, kind, problem FROM outage WHERE until > {clock}
              AND (process = '' OR process IN (SELECT name FROM process WHERE until > {clock})) ORDER BY process"
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_probe_finds_an_object_store_that_accepts_nothing_and_leaves_nothing_behind() {
+    async fn probe_deletes_its_test_object_and_detects_an_unwritable_object_store() {
         let dir = tempfile::tempdir().unwrap();
         let (objects_folder, moved_folder) = (dir.path().join("objects"), dir.path().join("away"));
         std::fs::create_dir(&objects_folder).unwrap();

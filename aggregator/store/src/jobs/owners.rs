@@ -17,7 +17,7 @@ pub struct Process {
     pub name: String,
     /// An identifier that changes with each start.
     pub run_id: i64,
-    /// Whether the process runs without `[cluster]`, and so cannot relay sessions.
+    /// Whether the process runs without `[cluster]`, and so cannot relay node sessions to other processes.
     pub is_standalone: bool,
     /// The process's start time, in Unix seconds.
     pub since: i64,
@@ -102,7 +102,7 @@ impl Store {
     }
 
     /// Claims a job and returns its new term. Returns `None` if the term has changed, another owner's lease is valid,
-    /// or a step is being committed. It never blocks on a frozen process.
+    /// or a step is being committed. It never waits for a row lock, which a frozen process may hold.
     pub async fn claim_job(
         &self,
         ownership: &Ownership,
@@ -122,7 +122,7 @@ impl Store {
         tx.commit().await.map(|()| term)
     }
 
-    /// Releases a job if it is still in this term.
+    /// Gives up the ownership of a job, unless its fencing token is no longer `term`.
     pub async fn release_job(&self, job: &str, term: i64) -> Result<(), StoreError> {
         let update = "UPDATE job SET owner = NULL, term = term + 1 WHERE id = $1 AND term = $2";
         self.execute_without_write_lock(query(update).bind(job).bind(term)).await.map(drop)
@@ -203,7 +203,7 @@ pub(crate) mod tests {
             );
             assert!(store.renew_lease(&process("a"), Duration::ZERO).await.unwrap());
             assert_eq!(store.claim_job(&ownership().await, "b").await.unwrap(), Some(2));
-            // The process renews its lease, but has lost its job.
+            // Process `a` renews its lease, but `b` now owns the job.
             assert!(store.renew_lease(&process("a"), LONG_LEASE).await.unwrap());
             let stale_commit = store.commit("j", &step(1, "late")).await;
             assert!(matches!(stale_commit, Err(StoreError::NotOwner(_))), "{stale_commit:?}");

@@ -1,4 +1,4 @@
-//! The settings that each process of a cluster runs with, as opaque text.
+//! Stores digests of the settings of each process in a cluster. The store treats the digests as opaque text.
 
 use crate::Store;
 use crate::model::StoreError;
@@ -14,7 +14,7 @@ impl Store {
         upsert.bind(name).bind(digests).execute(&self.pool).await.map(drop)
     }
 
-    /// Returns the name and settings of every process with a valid lease.
+    /// Returns the name and settings digests of every process with a valid lease.
     pub async fn process_settings(&self) -> Result<Vec<(String, String)>, StoreError> {
         if !self.has_table("process_settings").await? {
             return Ok(Vec::new());

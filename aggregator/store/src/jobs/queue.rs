@@ -1,14 +1,14 @@
 //! The job queue, with manual holds, priorities and retirement (hiding finished jobs from lists), which the
 //! `arrangement` table stores.
 //!
-//! This module is independent of wait reasons and of which agencies are connected.
+//! This module does not determine why a job is waiting or which agencies are connected.
 
 use crate::Store;
 use crate::model::{JobState, StoreError};
 use crate::sql::{map_rows, query, query_scalar};
 
-/// Selects unfinished jobs in queue order. The `state` condition must match the partial index; otherwise each poll
-/// reads every job.
+/// Selects unfinished jobs in queue order. The `state` condition must match the partial index `job_open`; otherwise
+/// each poll reads every job.
 const SELECT_QUEUE: &str =
     "SELECT job.id, job.state, coalesce(arrangement.held, 0), coalesce(arrangement.place, 0),
          job.submitter, job.submitted_at
@@ -27,11 +27,11 @@ pub struct QueuedJob {
     pub held: bool,
     /// Whether the job was moved to the front of the queue.
     pub is_prioritised: bool,
-    /// The submitter's role and name, or `local`.
+    /// The submitter as `role/name`, or `local` for a command that was run on the aggregator's machine.
     pub submitter: String,
     /// The queue sort key: 0 by default, and negative for a job that was moved to the front. Lower values come first.
     pub position: i64,
-    /// When it was submitted, Unix seconds.
+    /// Submission time, in Unix seconds.
     pub submitted_at: i64,
 }
 
@@ -42,12 +42,12 @@ impl Store {
         map_rows(
             &rows,
             |(id, state, held, place, submitter, submitted_at): (_, String, _, i64, _, _)| {
-                let (state, first) = (state.parse()?, place < 0);
+                let (state, is_prioritised) = (state.parse()?, place < 0);
                 Ok(QueuedJob {
                     id,
                     state,
                     held,
-                    is_prioritised: first,
+                    is_prioritised,
                     submitter,
                     position: place,
                     submitted_at,

@@ -8,14 +8,14 @@ use crate::sql::{map_rows, query};
 const INSERT_DEFAULT_ROW: &str =
     "INSERT INTO mail_setting (member) VALUES ($1) ON CONFLICT (member) DO NOTHING";
 
-/// A person's mail settings.
+/// A user's email settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MailSetting {
     /// Whether the user wants notifications by email; false after an opt-out.
     pub wants_mail: bool,
     /// The user's confirmed email address.
     pub address: Option<String>,
-    /// An address that waits for its confirmation.
+    /// A new address that the user has not confirmed yet.
     pub pending_address: Option<String>,
     /// When the user entered the pending address, in Unix seconds.
     pub pending_since: i64,

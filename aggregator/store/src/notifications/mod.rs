@@ -24,7 +24,7 @@ pub struct Notification {
     pub member: String,
     /// Creation time, in Unix seconds.
     pub at: i64,
-    /// The notification's type, as a status word.
+    /// The name of the notification's type.
     pub kind: String,
     /// The job's identifier or the study's hash.
     pub subject: String,
@@ -89,8 +89,8 @@ impl Store {
         notification: Option<&Notification>,
     ) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
-        // Both statements match on the submitter's name. A revocation changes that name, so they then update no row
-        // and no notification is stored.
+        // Both statements match on the submitter's name. A revocation appends a suffix to the stored name, so the
+        // statements then update no row and no notification is stored.
         let mark = match event {
             Event::JobEnded { job, submitter } => query(
                 "UPDATE job SET end_notified = 1 WHERE id = $1 AND submitter = $2 AND end_notified = 0",
@@ -114,7 +114,7 @@ impl Store {
         tx.commit().await
     }
 
-    /// A person's notifications, the newest first.
+    /// Returns a user's notifications, newest first.
     pub async fn notifications(&self, member: &str) -> Result<Vec<Notification>, StoreError> {
         let select =
             "SELECT id, member, at, kind, subject, project, agency, dataset, text, mail_due
@@ -139,7 +139,7 @@ impl Store {
         )
     }
 
-    /// The people for whom a notification or a confirmation code has yet to be mailed.
+    /// Returns the users for whom a notification or a confirmation code has yet to be sent by email.
     pub async fn members_with_mail_due(&self) -> Result<Vec<String>, StoreError> {
         let select = "SELECT member FROM notification WHERE mail_due = 1
              UNION SELECT member FROM mail_setting WHERE pending_address IS NOT NULL AND code IS NULL";
@@ -157,7 +157,7 @@ impl Store {
     }
 }
 
-/// Deletes a revoked person's notifications and address, so that a later holder of the name gets neither.
+/// Deletes a revoked user's notifications and email address, so that a later user with the same name gets neither.
 pub(crate) async fn delete_for_member(
     tx: &mut Transaction,
     member: &str,
@@ -192,7 +192,7 @@ mod tests {
     const ADA: &str = "researcher/ada";
 
     #[tokio::test]
-    async fn each_event_is_notified_once_and_an_address_needs_its_code() {
+    async fn each_event_is_notified_once_and_an_email_address_needs_confirmation() {
         on_sqlite_and_postgres(async |store: Store| {
             store.submit("job", "toy", "", ADA, 1, None).await.unwrap();
             let state = Some((JobState::Done, String::new()));
@@ -220,6 +220,7 @@ mod tests {
             store.put_answer(&hash, &answer).await.unwrap();
             assert_eq!(store.unnotified_events().await.unwrap().len(), 1);
 
+            // The rate limit `(0, 2)` allows 2 addresses in a window that began after time 0.
             assert!(store.request_address(ADA, "a@x.example", 100, (0, 2)).await.unwrap());
             store.put_address_code(ADA, "a@x.example", Some([1; 32])).await.unwrap();
             assert!(store.request_address(ADA, "b@x.example", 101, (0, 2)).await.unwrap());
@@ -227,10 +228,10 @@ mod tests {
             store.put_address_code(ADA, "a@x.example", Some([1; 32])).await.unwrap();
             assert!(
                 !store.confirm_address(ADA, [1; 32], 0).await.unwrap(),
-                "another address's code"
+                "the code was issued for another address"
             );
             store.put_address_code(ADA, "b@x.example", Some([2; 32])).await.unwrap();
-            assert!(!store.confirm_address(ADA, [2; 32], 500).await.unwrap(), "expired");
+            assert!(!store.confirm_address(ADA, [2; 32], 500).await.unwrap(), "the code has expired");
             assert!(store.confirm_address(ADA, [2; 32], 0).await.unwrap());
             store.put_wants_mail(ADA, false).await.unwrap();
             let setting = store.mail_setting(ADA).await.unwrap();
@@ -240,6 +241,7 @@ mod tests {
             );
             assert!(store.request_address(ADA, "c@x.example", 900, (500, 2)).await.unwrap());
 
+            // Also check that an agency's published limits can be replaced and deleted.
             store.put_limits("nih", Some("{}")).await.unwrap();
             store.put_limits("nih", Some("[]")).await.unwrap();
             assert_eq!(store.limits().await.unwrap()["nih"], "[]");

@@ -1,6 +1,6 @@
 //! Events that must appear exactly once in the audit log, whichever process detects them first.
 //!
-//! Entries are opaque to this module.
+//! Entries are opaque to this module. In table and column names, `noted` means "written to the audit log".
 
 use std::collections::BTreeSet;
 
@@ -40,7 +40,7 @@ pub struct UnloggedAnswer {
     pub study: [u8; 32],
     /// The agency.
     pub agency: String,
-    /// The answer's status word.
+    /// The agency's decision, such as `approved`.
     pub answer: String,
 }
 
@@ -105,7 +105,7 @@ impl Store {
         map_rows(&query(select).bind(MAX_BATCH_ROWS).fetch_all(&self.pool).await?, job_state_row)
     }
 
-    /// Returns a batch of unlogged answers with this status word. This is cheap enough to poll.
+    /// Returns a batch of unlogged study answers with this decision, such as `approved`. This is cheap enough to poll.
     pub async fn unlogged_answers(&self, answer: &str) -> Result<Vec<UnloggedAnswer>, StoreError> {
         let select = "SELECT study, agency, answer FROM study_answer WHERE noted = 0 AND answer = $1 LIMIT $2";
         let rows = query(select).bind(answer).bind(MAX_BATCH_ROWS).fetch_all(&self.pool).await?;
@@ -206,6 +206,7 @@ mod tests {
                 let refused =
                     store.append_audit_entry(Some(event), |_| Err(StoreError::Corrupt("line")));
                 refused.await.unwrap_err();
+                // The failed append left the event pending. Of the next two appends, only the first takes effect.
                 for line in ["first", "second"] {
                     store
                         .append_audit_entry(Some(event), |_| Ok((number, line.into())))

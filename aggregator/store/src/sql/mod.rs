@@ -1,8 +1,8 @@
 //! A thin layer that runs the same SQL on SQLite and PostgreSQL.
 //!
-//! Statements use `$1` placeholders, `ON CONFLICT`, and integers for flags. Both databases have `instr`, and `rowid` in
-//! `job` and `study`. A column's sum needs `CAST(.. AS BIGINT)`, and an error aborts its transaction. Values are
-//! integers, text and bytes.
+//! Statements use `$1` placeholders, `ON CONFLICT`, and integers for flags. The PostgreSQL schema emulates SQLite's
+//! `instr` function, and its `rowid` column in the tables `job` and `study`. On PostgreSQL, the sum of a column needs
+//! `CAST(.. AS BIGINT)`, and a failed statement aborts its transaction. Values are integers, text and bytes.
 //!
 //! This module is independent of the schema.
 

@@ -38,8 +38,8 @@ impl Pool {
     }
 
     /// Begins a write transaction that uses only row locks on PostgreSQL. It must start with an `UPDATE` of the row
-    /// that guards its changes, such as the job's row for a step. That row stays locked until the end, which takes many
-    /// seconds for a large model.
+    /// that guards its changes, such as the job's row for a step. That row stays locked until the transaction ends,
+    /// which takes many seconds for a large model.
     pub(crate) fn begin_with_row_locks(&self) -> DbFuture<'_, Transaction> {
         self.begin_as(TransactionMode::RowLocks)
     }

@@ -16,8 +16,11 @@ use crate::sql::{Pool, query, query_as, query_scalar};
 pub(super) enum ExpectedFederation<'a> {
     /// Any federation, because an SQLite file belongs to its data directory.
     Any,
+    /// The database must hold the state of this federation.
     Own(&'a [u8; 32]),
+    /// The database must hold the state of this federation, or no state.
     OwnOrNone(&'a [u8; 32]),
+    /// The database must hold no state.
     Empty,
 }
 
@@ -85,7 +88,7 @@ impl Store {
     }
 
     pub(crate) fn not_empty(&self) -> StoreError {
-        self.unsuitable("it is not empty, and nothing was changed. Name a new database".to_owned())
+        self.unsuitable("it is not empty, and nothing was changed. Use a new database".to_owned())
     }
 
     pub(crate) fn unsuitable(&self, problem: String) -> StoreError {
@@ -109,7 +112,7 @@ impl Store {
         query_as("SELECT destination, at FROM moved").fetch_optional(&self.pool).await
     }
 
-    /// Refuses to migrate while older processes hold leases.
+    /// Refuses to migrate while processes of an older version hold leases.
     async fn refuse_older_processes(&self) -> Result<(), StoreError> {
         if !self.has_table("process").await? {
             return Ok(());
@@ -132,7 +135,7 @@ impl Store {
             return Ok(());
         }
         Err(self.unsuitable(format!(
-            "this program would change its schema while an older one serves it: {}. Stop that first, or use the \
+            "it needs a migration, but an older version is using it: {}. Stop those processes first, or use the \
              older program. Nothing was changed",
             running_processes.join(", ")
         )))
@@ -195,7 +198,7 @@ mod tests {
             store.migrate(ExpectedFederation::Any).await.unwrap();
             make_older(&store).await;
             let message = store.migrate(ExpectedFederation::Any).await.unwrap_err().to_string();
-            assert!(message.contains("an older one serves it: first:7400"), "{message}");
+            assert!(message.contains("an older version is using it: first:7400"), "{message}");
             assert!(!store.has_table("object").await.unwrap());
             store.release_lease(&process("first:7400")).await.unwrap();
             store.migrate(ExpectedFederation::Any).await.unwrap();

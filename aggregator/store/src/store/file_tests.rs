@@ -88,11 +88,11 @@ async fn snapshot_is_consistent_during_concurrent_writes() {
     while store.job_log("j").await.unwrap().len() < 20 {}
     store.snapshot(&copy).await.unwrap();
     writes.await.unwrap();
-    assert!(store.snapshot(&copy).await.is_err(), "nothing is overwritten");
+    assert!(store.snapshot(&copy).await.is_err(), "an existing file must not be overwritten");
     let copied = Store::open(&copy).await.unwrap().job_log("j").await.unwrap();
     assert!((20..=200).contains(&copied.len()), "{}", copied.len());
     for (i, line) in copied.iter().enumerate() {
-        assert_eq!(*line, format!("line {i}"), "the job log has no gap");
+        assert_eq!(*line, format!("line {i}"), "the job log must have no gap");
     }
 }
 
@@ -152,7 +152,7 @@ async fn agencies_with_offers_from_before_the_upgrade_count_as_manifest_version_
 }
 
 #[tokio::test]
-async fn a_schema_from_the_future_is_refused() {
+async fn schema_of_a_newer_version_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.db");
     let store = Store::open(&path).await.unwrap();

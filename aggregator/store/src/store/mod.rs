@@ -38,8 +38,8 @@ impl Store {
     /// Opens an SQLite file, creating it if necessary, and brings its schema up to date.
     ///
     /// # Errors
-    /// If the file cannot be opened, its schema is newer than this software, its state has moved, or an older program
-    /// serves it.
+    /// If the file cannot be opened, its schema is newer than this software, its state has moved, or it needs a
+    /// migration while an older version of the aggregator is using it.
     pub async fn open(path: &Path) -> Result<Self, StoreError> {
         let migrated =
             Self::open_unchecked(path).await?.check_and_migrate(ExpectedFederation::Any).await?;
@@ -54,7 +54,8 @@ impl Store {
     ///
     /// # Errors
     /// If the server is unreachable or refuses the connection, the database holds no state or that of another
-    /// federation, the state has moved, or an older program serves it. Then nothing is changed.
+    /// federation, the state has moved, or the database needs a migration while an older version of the aggregator is
+    /// using it. Then nothing is changed.
     pub async fn connect(
         server: &Server,
         folder: &Path,
@@ -144,7 +145,8 @@ impl Store {
         matches!(self.pool, Pool::Postgres(_))
     }
 
-    /// Returns the directory of the SQLite file and scratch files. A fault of its disk is a fault of the store.
+    /// Returns the directory of the SQLite file and scratch files. If that directory's disk is full or failing, the
+    /// store counts as unable to write.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -172,8 +174,8 @@ impl Store {
             .map_or_else(Some, |is_read_only| is_read_only.then_some(read_only))
     }
 
-    /// Returns why the database rejects writes, without paths or addresses so that any member may see it. A process
-    /// that cannot write is unable to store this as an [`Outage`](crate::Outage).
+    /// Returns why the database rejects writes, without paths or addresses so that any member may see it. The database
+    /// is tested directly, because a process that cannot write to it also cannot report an [`Outage`](crate::Outage).
     pub(crate) async fn write_obstacle(&self) -> Option<String> {
         let disk = if self.is_shared() { None } else { disk::find_write_problem(&self.folder) };
         let disk = disk.map(|problem| problem.cause);

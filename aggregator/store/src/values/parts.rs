@@ -23,7 +23,8 @@ impl LargeValue {
         }
     }
 
-    /// Builds the query for the first piece, or for an SQL `function` of it.
+    /// Builds the query for the first piece, or for an SQL `function` of it, such as `length`. An empty `function`
+    /// selects the piece itself.
     fn first_piece<T: FromValue>(self, job: &str, function: &'static str) -> Query<T> {
         match self {
             Self::Sum(round) => {

@@ -1,7 +1,8 @@
 //! Writes a large value (a round sum or model state) piece by piece, without holding all of it in memory.
 //!
-//! Neither database accepts a value above 1 GB. The first piece is stored in the value's own column and the remaining
-//! pieces in the `piece` table. A small value, or one that an early version wrote whole, has no rows in that table.
+//! Neither database accepts a value above 1 GB. The first piece is stored in `published_sum.lanes` or `state.bytes`,
+//! and the remaining pieces in the `piece` table. A small value, or one that an early version wrote whole, has no rows
+//! in that table.
 
 use std::io;
 
@@ -34,8 +35,9 @@ impl PiecewiseValue for Vec<u8> {
     }
 }
 
-/// Replaces the value stored under `value_key`. Records its `objects` if it was uploaded, and otherwise stores all
-/// pieces of `piece_size` bytes except the first. Returns the bytes for the value's own column.
+/// Replaces the value stored under `value_key`. Records its `objects` if it was uploaded, and otherwise splits it into
+/// pieces of `piece_size` bytes and stores all but the first. Returns the first piece (empty for an uploaded value),
+/// which the caller stores.
 pub(crate) async fn write(
     tx: &mut Transaction,
     (job, value_key): (&str, &str),

@@ -1,8 +1,8 @@
 //! Holds many idle sessions against a real aggregator and reports its resource usage.
 //!
-//! Enrols agencies with one-time tokens, connects every one with a certificate of its own, keeps the
-//! sessions open with heartbeats for a while, and reads the aggregator's memory and processor time.
-//! Prints one JSON object on standard output. The programs are taken from `TRIBUTARY_TEST_BINARIES`.
+//! Enrols agencies with one-time tokens, connects every one with a certificate of its own, keeps the sessions open with
+//! heartbeats for a while, and reads the aggregator's memory and processor time. Prints one JSON object on standard
+//! output. The programs are taken from the directory in the environment variable `TRIBUTARY_TEST_BINARIES`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 

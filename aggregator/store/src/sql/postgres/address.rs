@@ -29,7 +29,7 @@ pub struct Server {
     always_verified: bool,
     authority: Option<PathBuf>,
     password_file: Option<PathBuf>,
-    /// Certificate and key.
+    /// The PEM files of the client certificate and its private key.
     client_certificate: Option<[PathBuf; 2]>,
 }
 
@@ -65,8 +65,8 @@ impl Server {
                 }
                 "user" => server.user = value.into_owned(),
                 "sslmode" if value == "verify-full" => server.always_verified = true,
-                "sslmode" => return Err("sslmode must be verify-full, or left out: only a server on this machine is reached without it".into()),
-                "sslrootcert" | "sslcert" | "sslkey" => return Err("`ca`, `client_cert` and `client_key` under [store] name the files for TLS".into()),
+                "sslmode" => return Err("sslmode must be verify-full, or left out: verified TLS is required for every server that is not on this machine".into()),
+                "sslrootcert" | "sslcert" | "sslkey" => return Err("TLS files are not allowed in the address: set `ca`, `client_cert` and `client_key` under [store] instead".into()),
                 "target_session_attrs" if value == "read-write" || value == "primary" => {}
                 "target_session_attrs" => return Err("target_session_attrs must be read-write, or left out: the aggregator always needs the primary".into()),
                 _ => return Err(format!("{ADDRESS_FORMAT}; user, sslmode and target_session_attrs are the only other parameters")),
@@ -88,8 +88,8 @@ impl Server {
         Self { password_file: Some(file), ..self }
     }
 
-    /// Sets a PEM file with the server's certificate authority, in place of the system's; public authorities stay
-    /// trusted. A local server's certificate is then verified too.
+    /// Sets a PEM file with the server's certificate authority, which replaces the system's trust store. The built-in
+    /// public authorities stay trusted. A local server's certificate is then verified too.
     #[must_use]
     pub fn with_authority(self, file: PathBuf) -> Self {
         Self { authority: Some(file), always_verified: true, ..self }
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_and_no_password_is_shown() {
+    fn address_errors_explain_the_mistake_without_showing_the_password() {
         for (address, expected_text) in [
             ("postgres://u:hunter2@db.example.gov/d", "password_file"),
             ("postgres://u@db.example.gov/d?password=hunter2", "password_file"),

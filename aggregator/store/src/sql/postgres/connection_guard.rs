@@ -81,7 +81,8 @@ impl ConnectionGuard {
         };
         let result = result.unwrap_or_else(|| Err(errors::timeout_error()));
         let result = result.map_err(|error| errors::to_store_error(&self.name, error));
-        // Discard the connection, so that the next one can reach a new primary.
+        // If the server is unreachable or read-only, discard the connection, so that the next one can reach a new
+        // primary.
         let is_lost = |error: &StoreError| {
             matches!(error.failure_cause(), FailureCause::Unreachable | FailureCause::ReadOnly)
         };
@@ -106,6 +107,7 @@ impl Drop for ConnectionGuard {
             let rollback =
                 timeout(CONNECT_TIMEOUT, send(connection, Request::Script("ROLLBACK".to_owned())));
             if matches!(rollback.await, Ok(Ok(_))) {
+                // Return the connection to the pool. If it stayed in the guard, it would be closed.
                 drop(in_flight.0.take());
             }
         });

@@ -64,6 +64,7 @@ fn classify_sqlstate(code: &str) -> FailureCause {
         ("25P03" | "25P04", _) | (_, "08" | "57") => FailureCause::Unreachable,
         // Insufficient privileges, failed authentication, or an unknown database or schema.
         ("42501", _) | (_, "28" | "3D" | "3F") => FailureCause::Refused,
+        // A system error on the server, such as an I/O error.
         (_, "58") => FailureCause::Io,
         // A missing table, or corrupt data.
         ("42P01", _) | (_, "XX") => FailureCause::Damaged,

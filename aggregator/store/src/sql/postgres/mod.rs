@@ -45,12 +45,13 @@ const BEGIN_WRITE: &str = "BEGIN ISOLATION LEVEL READ COMMITTED;
 /// Takes the write lock, an advisory lock that serialises writers across processes. Its key is "tributar" in ASCII.
 const WRITE_LOCK: &str = "SELECT pg_advisory_xact_lock(8390884927342928242)";
 
-/// Begins a read-only snapshot. The timeout is long because a reader may be copying to slow storage, and blocks only
-/// migrations.
+/// Begins a read-only snapshot. The idle timeout is long because a reader may be copying to slow storage. That is
+/// acceptable because a reader blocks only migrations.
 const BEGIN_READ: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
     SET LOCAL idle_in_transaction_session_timeout = '10min'";
 
-/// The escape character for NUL, which PostgreSQL text cannot hold, and for itself.
+/// The escape character, U+0001. PostgreSQL text cannot contain NUL, so NUL is stored as U+0001 U+0001, and U+0001 as
+/// U+0001 U+0002.
 const ESCAPE: char = '\u{1}';
 
 /// The transaction mode: with the global write lock, with row locks only, or read-only. See [`Pool`](super::Pool).
@@ -155,7 +156,7 @@ impl Connections {
         Ok(result)
     }
 
-    /// Closes the pool, without waiting for an unresponsive server.
+    /// Closes the pool, waiting at most two seconds for an unresponsive server.
     pub(super) async fn close(&self) {
         let _ = timeout(Duration::from_secs(2), self.pool.close()).await;
     }

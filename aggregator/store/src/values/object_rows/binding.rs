@@ -36,8 +36,8 @@ enum BindingStatus {
 impl Store {
     /// Checks that the configured object store, or the absence of one, matches the state. Changes nothing.
     ///
-    /// An unreachable object store passes unless its location is new, and the reason is returned as a warning. Nothing
-    /// is written to the object store before the check has succeeded.
+    /// An unreachable object store is an error only if the database records a different location. Otherwise the failure
+    /// is returned as a warning. Nothing is written to the object store before the check has succeeded.
     ///
     /// # Errors
     /// Fails if the object store does not match the state, or on a database error.
@@ -211,7 +211,7 @@ impl Store {
         Ok((referenced.len(), referenced.iter().filter(is_missing).count()))
     }
 
-    /// Checks the object store of the state in a file without migrating or changing it.
+    /// Checks the object store of the state in an SQLite file, without migrating or changing the file.
     ///
     /// # Errors
     /// If the file cannot be opened, and as [`Store::check_objects`].

@@ -60,6 +60,7 @@ async fn pending_deletion_blocks_writes_of_that_object_only() {
         let store = store.with_objects(objects).await.unwrap();
         store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
         let sum = |round, byte| Commit { sum: Some((round, vec![byte])), ..Commit::default() };
+        // Each case is an object's content and the HTTP status of its deletion: success, refusal or gateway timeout.
         for (byte, status) in [(0_u8, 204), (1, 403), (2, 504)] {
             let (same_object_commit, other_object_commit) =
                 (sum(byte.into(), byte), sum(10 + u32::from(byte), 9));
@@ -75,7 +76,7 @@ async fn pending_deletion_blocks_writes_of_that_object_only() {
                 let answer = deletions.recv().await.unwrap();
                 assert_blocked().await;
                 store.commit("j", &other_object_commit).await.unwrap();
-                assert_eq!(store.sweep_objects().await.unwrap(), 0, "one deletion at a time");
+                assert_eq!(store.sweep_objects().await.unwrap(), 0, "a second sweep must skip an object that is being deleted");
                 answer.send(status).unwrap();
             };
             let (swept, ()) = tokio::join!(store.sweep_objects(), during_deletion);

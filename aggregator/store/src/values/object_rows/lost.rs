@@ -117,10 +117,11 @@ impl Store {
                 StoreError::BadObject { object: hex::encode(object.name), fault: MISSING }
             } else {
                 StoreError::Objects {
+                    // No location is configured, so these words take its place in the error message.
                     place: "of this state".to_owned(),
                     cause: FailureCause::Refused,
                     problem:
-                        "models and sums are stored there, and `objects` under [store] names none"
+                        "models and sums are stored there, but `objects` under [store] is not set"
                             .to_owned(),
                 }
             });

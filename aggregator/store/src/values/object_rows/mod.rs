@@ -92,7 +92,8 @@ impl Store {
         Ok(deleted)
     }
 
-    /// Returns the maximum object size in bytes. Objects are larger than pieces, because requests cost more than rows.
+    /// Returns the maximum object size in bytes. Objects are larger than pieces, because a request to the object store
+    /// costs more than writing a database row.
     pub(crate) fn object_size(&self) -> usize {
         8 * self.piece_size
     }
@@ -151,6 +152,8 @@ impl Store {
             return Err(too_slow_error(objects, "deleting an object"));
         }
         let result = objects.delete(name).await;
+        // After a refusal the deletion cannot take effect any more, so `deleting_since` is cleared. After any other
+        // error the request may still arrive, so the row stays unchanged.
         let clear = match result.as_ref().map_err(StoreError::failure_cause) {
             Ok(()) => "DELETE FROM unnamed_object WHERE sha256 = $1 AND deleting_since = $2",
             Err(FailureCause::Refused | FailureCause::ReadOnly) => {
@@ -228,33 +231,33 @@ impl Object {
     }
 
     /// Builds the statement that records this object as a piece of a value.
-    pub(crate) fn insert(&self, (job, label): (&str, &str), number: i64) -> Query {
+    pub(crate) fn insert(&self, (job, value_key): (&str, &str), number: i64) -> Query {
         let insert =
             "INSERT INTO object (job, what, number, sha256, size) VALUES ($1, $2, $3, $4, $5)";
-        query(insert).bind(job).bind(label).bind(number).bind(self.name).bind(self.size as i64)
+        query(insert).bind(job).bind(value_key).bind(number).bind(self.name).bind(self.size as i64)
     }
 
     /// Returns the object that holds a piece of a value, or `None` if the piece is stored in the database or does not
     /// exist.
     pub(crate) async fn find(
         tx: &mut Transaction,
-        (job, label): (&str, &str),
+        (job, value_key): (&str, &str),
         number: u32,
     ) -> Result<Option<Self>, StoreError> {
         let select =
             query(format!("{} WHERE job = $1 AND what = $2 AND number = $3", Self::SELECT));
-        let rows = select.bind(job).bind(label).bind(number).fetch_all(tx).await?;
+        let rows = select.bind(job).bind(value_key).bind(number).fetch_all(tx).await?;
         Ok(Self::from_rows(&rows)?.pop())
     }
 
     /// Returns a value's objects in order.
     pub(crate) async fn all(
         tx: &mut Transaction,
-        (job, label): (&str, &str),
+        (job, value_key): (&str, &str),
     ) -> Result<Vec<Self>, StoreError> {
         let select =
             query(format!("{} WHERE job = $1 AND what = $2 ORDER BY number", Self::SELECT));
-        Self::from_rows(&select.bind(job).bind(label).fetch_all(tx).await?)
+        Self::from_rows(&select.bind(job).bind(value_key).fetch_all(tx).await?)
     }
 
     pub(crate) fn from_rows(rows: &[Row]) -> Result<Vec<Self>, StoreError> {

@@ -72,7 +72,7 @@ async fn changed_or_missing_object_gives_a_temporary_error_with_its_path() {
         assert_eq!(store.state("j").await.unwrap().unwrap().bytes, b"12345678abc");
         let store_without_objects = Store { objects: None, ..store.clone() };
         assert!(
-            store_without_objects.state("j").await.unwrap_err().to_string().contains("names none")
+            store_without_objects.state("j").await.unwrap_err().to_string().contains("is not set")
         );
         // A value in the database can replace one in the object store, and vice versa.
         for (round, writer) in [(2, &store_without_objects), (3, &store)] {

@@ -25,7 +25,7 @@ pub(crate) type ObjectHash = [u8; 32];
 pub(crate) const MISSING: &str = "is missing";
 pub(crate) const CHANGED: &str = "was changed: its SHA-256 is not its name";
 
-/// The content of a marker file, for an administrator who finds it. Only its name is checked.
+/// The content of a marker file, for an administrator who finds it. Only the file's name is checked.
 const MARKER_TEXT: &str = "This folder belongs to the state of a Tributary aggregator, which does not start without this file.\n";
 
 /// A handle to an object store.
@@ -224,7 +224,8 @@ pub(crate) fn object_name(bytes: &[u8]) -> ObjectHash {
     name
 }
 
-/// Returns a random folder name, unique to one state.
+/// Returns a random name for a state's folder. Such names also serve as marker names and as the content of test
+/// objects.
 pub(crate) fn new_folder_name() -> Result<String, StoreError> {
     let mut name = [0; 8];
     aws_lc_rs::rand::fill(&mut name)

@@ -72,7 +72,7 @@ impl Federation {
     /// # Errors
     /// If the width is not between 1 and 32 bits.
     pub fn bits(&self) -> Result<LaneBits> {
-        LaneBits::new(self.size.bits).context("a lane has 1 to 32 bits")
+        LaneBits::new(self.size.bits).context("--bits: must be 1 to 32")
     }
 
     /// A node's configuration.
@@ -87,7 +87,7 @@ impl Federation {
     /// The aggregator's configuration.
     ///
     /// # Errors
-    /// Not in practice: the roster and the aggregator's key derive from the same seed.
+    /// If the aggregator's key does not match the roster. This cannot happen, because both derive from the same seed.
     pub fn aggregator(&self, uploads: NonZeroUsize, threads: NonZeroUsize) -> Result<ServerConfig> {
         let identity = Arc::new(identity(&self.seed, u16::MAX)?);
         let config = ServerConfig::new(self.roster.clone(), identity)?;

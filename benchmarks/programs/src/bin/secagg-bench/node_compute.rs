@@ -44,7 +44,7 @@ struct StepDurations {
 /// If the lane width is invalid, or the system provides no randomness.
 pub fn run(args: &NodeArgs) -> Result<()> {
     eprintln!("node: {} parameters, {} pairwise masks and the self mask", args.dim, args.masks);
-    let bits = LaneBits::new(args.bits).context("a lane has 1 to 32 bits")?;
+    let bits = LaneBits::new(args.bits).context("--bits: must be 1 to 32")?;
     // The input is an arbitrary sawtooth in `[-0.5, 0.5)`. It is `f64`, like the gradient sums of a real node.
     let values: Vec<f64> = (0..args.dim).map(|i| f64::from(i % 2003) / 2003.0 - 0.5).collect();
     let masks = masks(args.masks.saturating_add(1));

@@ -5,7 +5,7 @@ use std::ops::{AddAssign, Sub};
 use nix::sys::resource::{UsageWho, getrusage};
 use serde::{Deserialize, Serialize};
 
-/// Processor time, seconds.
+/// Processor time, in seconds.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct CpuTime {
     /// Time in user mode.

@@ -20,8 +20,10 @@ use super::errors::{BadCredentials, BucketError};
 /// Maximum response size in bytes, which exceeds any object or page of a listing.
 const MAX_RESPONSE_BYTES: u64 = 16 << 20;
 
-/// Timeouts for connecting and for a whole request.
-const TIMEOUTS: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(120)];
+/// Timeout for establishing a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for a whole request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Clone)]
 pub(super) struct Connector {
@@ -32,17 +34,17 @@ pub(super) struct Connector {
 impl Connector {
     /// Creates a connector. `authorities` is a PEM file of authorities to trust in addition to the system's.
     pub(super) fn new(endpoint: &str, authorities: Option<&Path>) -> Result<Self, String> {
-        const FORM: &str =
+        const FORMAT_ERROR: &str =
             "the endpoint must be an address like https://HOST:PORT; http:// only on this machine";
-        let endpoint = Url::parse(endpoint).map_err(|_| FORM)?;
+        let endpoint = Url::parse(endpoint).map_err(|_| FORMAT_ERROR)?;
         let is_loopback = endpoint.host_str().is_some_and(is_loopback_host);
         let is_origin_only =
             endpoint.as_str() == format!("{}/", endpoint.origin().ascii_serialization());
-        let mut config = base_agent_config(TIMEOUTS[1]).timeout_connect(Some(TIMEOUTS[0]));
+        let mut config = base_agent_config(REQUEST_TIMEOUT).timeout_connect(Some(CONNECT_TIMEOUT));
         match endpoint.scheme() {
             "https" if is_origin_only => config = config.tls_config(tls_settings(authorities)?),
             "http" if is_origin_only && is_loopback => {}
-            _ => return Err(FORM.into()),
+            _ => return Err(FORMAT_ERROR.into()),
         }
         Ok(Self { agent: config.build().into(), endpoint })
     }
@@ -59,7 +61,7 @@ impl Connector {
         let request = self.agent.post(self.endpoint.as_str());
         // Limit the whole request to the short connection timeout, because requests to the bucket wait for the
         // credentials that it fetches.
-        let request = request.config().timeout_global(Some(TIMEOUTS[0])).build();
+        let request = request.config().timeout_global(Some(CONNECT_TIMEOUT)).build();
         let (head, body) = request.send_form(form.iter().copied())?.into_parts();
         Ok((
             head.status,

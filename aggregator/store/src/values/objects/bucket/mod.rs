@@ -38,7 +38,7 @@ pub struct BucketAccess {
     pub authorities: Option<PathBuf>,
     /// The source of its credentials.
     pub credentials: CredentialSource,
-    /// The server-side encryption that writes request; the bucket's default applies without it.
+    /// The server-side encryption to request for each write. `None` selects the bucket's default.
     pub encryption: Option<Encryption>,
 }
 
@@ -62,7 +62,7 @@ pub(super) struct Bucket {
 
 impl Bucket {
     pub(super) fn new(address: &str, access: BucketAccess) -> Result<Self, String> {
-        const FORM: &str =
+        const FORMAT_ERROR: &str =
             "expected an address like s3://BUCKET/PREFIX, of letters, digits and . - _";
         let BucketAccess { endpoint, region, authorities, credentials, encryption } = access;
         let has_valid_characters =
@@ -70,9 +70,9 @@ impl Bucket {
         let path = address
             .strip_prefix("s3://")
             .filter(|path| path.split('/').all(has_valid_characters))
-            .ok_or(FORM)?;
+            .ok_or(FORMAT_ERROR)?;
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
-        let prefix = Path::parse(prefix).ok().filter(|_| !bucket.is_empty()).ok_or(FORM)?;
+        let prefix = Path::parse(prefix).ok().filter(|_| !bucket.is_empty()).ok_or(FORMAT_ERROR)?;
         if region.is_empty() || region.contains('.') || !has_valid_characters(&region) {
             return Err("the region must be a name like us-east-1".into());
         }

@@ -109,7 +109,7 @@ async fn a_rewritten_credentials_file_applies_to_the_next_request() {
 }
 
 #[tokio::test]
-async fn a_role_is_assumed_once_and_again_after_the_bucket_refuses_its_credentials() {
+async fn role_credentials_are_cached_until_the_bucket_refuses_them() {
     let dir = tempfile::tempdir().unwrap();
     let expires_at = OffsetDateTime::now_utc() + Duration::from_secs(3600);
     let (sts, exchanges) =
@@ -154,6 +154,8 @@ async fn credentials_are_renewed_early_and_outlast_a_failing_token_service_until
         (200, "<html>".to_owned()),
     ]);
     let session = RoleSession::new(identity(sts, dir.path().join("token")), None).unwrap();
+    // Each case is a minute and the expected access key. Renewal is due at minute 30. It fails at minute 31, is not
+    // retried immediately, and succeeds at minute 40.
     for (at, key) in [(0, "one"), (29, "one"), (31, "one"), (31, "one"), (40, "two")] {
         assert_eq!(session.credentials_at(minute(at)).await.unwrap().key_id, key, "minute {at}");
     }
@@ -182,7 +184,7 @@ async fn writes_carry_signed_encryption_headers() {
 }
 
 #[tokio::test]
-async fn each_refusal_names_its_own_remedy_and_a_missing_bucket_is_no_missing_object() {
+async fn each_refusal_has_a_remedy_and_a_missing_bucket_is_not_reported_as_a_missing_object() {
     for (status, code, remedy) in [
         (404, "NoSuchBucket", "Create the bucket"),
         (403, "RequestTimeTooSkewed", "clock"),

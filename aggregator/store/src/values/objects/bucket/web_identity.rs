@@ -31,7 +31,8 @@ pub struct WebIdentity {
     pub role_arn: String,
     /// The name under which the cloud's logs show this process.
     pub session_name: String,
-    /// A file with the token, which the platform replaces before it expires.
+    /// A file with the OpenID Connect token. The platform, such as Kubernetes, rewrites the file before the token
+    /// expires.
     pub token_file: PathBuf,
 }
 
@@ -40,7 +41,7 @@ pub struct WebIdentity {
 pub(super) struct RoleSession {
     identity: WebIdentity,
     connector: Connector,
-    /// Locked during a renewal, so that concurrent requests share one.
+    /// The current credentials. The lock is held during a renewal, so that concurrent requests cause only one renewal.
     cached: Mutex<Option<Lease>>,
 }
 
@@ -144,7 +145,8 @@ fn read_token(file: &Path) -> Result<Zeroizing<String>, String> {
     tributary_files::read_text(file).map(Zeroizing::new).map_err(|error| error.to_string())
 }
 
-/// Parses the STS response. Its four values contain no character that XML escapes.
+/// Parses the STS response. No XML unescaping is needed, because the four values that are read contain no special
+/// characters.
 fn parse_response(xml: &str) -> Option<(Credentials, OffsetDateTime)> {
     let element = |name: &str| {
         let (_, rest) = xml.split_once(&format!("<{name}>"))?;

@@ -36,7 +36,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// Runs the aggregator process and prints its measurements as one JSON line.
 ///
 /// # Errors
-/// If a node is lost or anything breaks the protocol.
+/// If a node disconnects or a protocol error occurs.
 pub fn run(args: &AggregatorProcessArgs) -> Result<()> {
     end_with_parent();
     let plan = Plan::read(&args.dir)?;

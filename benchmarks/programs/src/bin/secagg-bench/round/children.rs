@@ -24,7 +24,7 @@ pub struct Children {
     processes: Vec<ChildProcess>,
 }
 
-/// A process and how it ended.
+/// The name and exit status of a failed process.
 type Failure = (String, ExitStatus);
 
 struct ChildProcess {

@@ -1,6 +1,6 @@
-//! `round`: one aggregator process and a process for every node, over mutual TLS 1.3 on the
-//! loopback interface. This process makes keys and certificates, starts the others, watches them
-//! and prints what the aggregator measured; it takes no part in a round.
+//! The `round` benchmark: secure aggregation between one aggregator process and one process per node, over mutual TLS
+//! 1.3 on the loopback interface. The parent process creates keys and certificates, starts and monitors the other
+//! processes, and prints what the aggregator measured; it takes no part in a round.
 
 mod aggregator;
 mod children;

@@ -1,4 +1,5 @@
-//! A node's process: one connection, one thread. It answers the aggregator until the run is over.
+//! A node process of the `round` benchmark, with one connection and one thread. It responds to the aggregator's
+//! messages until the run is over.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -62,7 +63,7 @@ impl Vectors for Training {
 /// Runs one node process of the benchmark.
 ///
 /// # Errors
-/// If the connection breaks, or anything the aggregator sends is refused.
+/// If the connection breaks, or the node rejects a message from the aggregator.
 pub fn run(args: &NodeProcessArgs) -> Result<()> {
     end_with_parent();
     Builder::new_current_thread().enable_all().build()?.block_on(session(args))
