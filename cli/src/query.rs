@@ -45,7 +45,7 @@ const ANALYSIS_EXPLANATION: &str = "With --data the analysis runs on local files
 
 With --identity it runs at real agencies and costs each of them --epsilon. Only sums over all agencies are unmasked, with noise, and an analysis that was run before costs nothing. --plan shows the cost and the precision first.";
 
-/// The positional arguments of each analysis, and its examples without the command's name.
+/// For each analysis: its name, its required arguments for the usage line, and the arguments of two examples.
 const ANALYSES: [(&str, &str, [&str; 2]); 4] = [
     (
         "regress",

@@ -59,7 +59,7 @@ fn respell_start(text: &str) -> Option<(&'static str, &str)> {
     Some((SPELLINGS.get(program)?.get(word)?.as_str(), rest))
 }
 
-/// The `tributary` command lines of the top-level commands that any program calls `word`.
+/// Returns the `tributary` equivalent of every program's top-level command whose name or alias is `word`.
 pub(crate) fn spellings_of(word: &str) -> Vec<&'static str> {
     let places = SPELLINGS.values().filter_map(|lines| lines.get(word));
     places.map(String::as_str).collect()

@@ -31,7 +31,7 @@ pub(crate) fn command() -> Command {
     root().subcommands(subcommands())
 }
 
-/// The command line without its hidden top-level commands, which completion scripts would otherwise offer.
+/// Builds the command tree without its hidden top-level commands, which completion scripts would otherwise offer.
 pub(crate) fn visible_command_tree() -> Command {
     root().subcommands(subcommands().into_iter().filter(|command| !command.is_hide_set()))
 }

@@ -26,7 +26,8 @@ fn read_json(path: &Path) -> Value {
     serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
 }
 
-/// A folder with a default job for 8,000 rows, of which about a seventh are positive.
+/// Creates a folder with a table of 8,000 rows, about a seventh of them positive, and the job that `simulate new`
+/// writes for it with `options`.
 fn project(options: &str) -> tempfile::TempDir {
     let (dir, mut table) = (tempfile::tempdir().unwrap(), "dose,age,y\n".to_owned());
     // A linear congruential generator yields reproducible values in `[0, 1)`.

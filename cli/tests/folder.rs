@@ -44,6 +44,7 @@ fn user_files_in_the_results_folder_are_never_overwritten() {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, "mine").unwrap();
     }
+    // Each run fails and names one conflicting file, which the test removes before the next run.
     for _ in &user_files {
         let stderr = run_stderr(dir.path(), "toy.toml --out .");
         let remaining = user_files.iter().filter(|path| path.exists());
@@ -146,11 +147,12 @@ fn killed_run_resumes_with_bit_identical_results() {
     let stderr = run_and_kill_at("verifying the job log");
     assert!(stderr.contains("note: resuming from round"), "{stderr}");
     let stderr = run_stderr(dir.path(), &arguments("out"));
+    // The job has one statistics round and 400 training rounds.
     assert!(stderr.contains("note: all 401 rounds were restored"), "{stderr}");
     for name in ["model.safetensors", "run/rounds.jsonl", "run/sums/0400.bin"] {
-        let [uninterrupted, out] =
+        let [uninterrupted, resumed] =
             ["whole", "out"].map(|out| fs::read(dir.path().join(out).join(name)));
-        assert!(uninterrupted.unwrap() == out.unwrap(), "{name}");
+        assert!(uninterrupted.unwrap() == resumed.unwrap(), "{name}");
     }
     // The saved rounds are removed, so the next run starts from the beginning.
     assert!(!dir.path().join("out/.simulate/rounds").exists());

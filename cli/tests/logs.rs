@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::process::Command;
 
-/// Standard error of a short run in which one agency dies.
+/// Returns the standard error output of a short run in which one agency's node crashes.
 fn run_and_capture_log(protocol: &str, filter: Option<&str>) -> String {
     let dir = tempfile::tempdir().unwrap();
     let job = Path::new(env!("CARGO_MANIFEST_DIR")).join("../simulations/scenarios/toy-job.toml");
@@ -27,11 +27,11 @@ fn run_and_capture_log(protocol: &str, filter: Option<&str>) -> String {
 
 #[test]
 fn log_filters_of_earlier_releases_still_select_lines() {
-    let shows_death =
+    let logs_crash =
         |text: String| text.lines().any(|l| l.contains("INFO") && l.contains("node crashes"));
     let protocol = "tributary_simulations::federation::protocol=info";
-    assert!(shows_death(run_and_capture_log("sums", Some("tributary_simulations=info"))));
-    assert!(shows_death(run_and_capture_log("full", Some(protocol))));
-    assert!(!shows_death(run_and_capture_log("sums", Some(protocol))));
-    assert!(!shows_death(run_and_capture_log("sums", None)));
+    assert!(logs_crash(run_and_capture_log("sums", Some("tributary_simulations=info"))));
+    assert!(logs_crash(run_and_capture_log("full", Some(protocol))));
+    assert!(!logs_crash(run_and_capture_log("sums", Some(protocol))));
+    assert!(!logs_crash(run_and_capture_log("sums", None)));
 }

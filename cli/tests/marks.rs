@@ -44,6 +44,7 @@ fn simulation_and_table_bounds_are_disclosed_and_verified() {
     );
     simulate(folder, "verify --run run").unwrap();
 
+    // Verification fails if the metadata key that marks the model as simulated is altered.
     let mut model = read("model.safetensors");
     let key = b"tributary.simulation";
     let at = model.windows(key.len()).position(|bytes| bytes == key).unwrap();

@@ -76,6 +76,7 @@ fn the_calculator_answers_in_text_and_json() {
 
 #[test]
 fn invalid_arguments_are_refused_with_a_remedy() {
+    // Each case lists the arguments, the expected exit code and a part of the expected error message.
     for (line, code, part) in [
         ("", 1, "give exactly three of --epsilon"),
         ("--epsilon 1 --rounds 10", 1, "give exactly three of --epsilon"),

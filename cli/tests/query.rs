@@ -1,4 +1,4 @@
-//! `simulate query` as its users call it: answers with and without noise, plans, and mistakes.
+//! Command-line tests of `simulate query`: answers with and without noise, `--plan`, and error messages.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -16,7 +16,8 @@ fn query(data: &Path, arguments: &[&str]) -> (i32, String, String) {
     (output.status.code().unwrap(), text(&output.stdout), text(&output.stderr))
 }
 
-/// Ten agencies with 200 flights each, half of them from JFK, and one from a small airport.
+/// Writes tables for ten agencies, each with 100 flights from JFK and 100 from EWR. `agency3` also has the only flight
+/// from ISP.
 fn tables() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     for agency in 0..10 {

@@ -8,7 +8,8 @@ use std::process::Command;
 /// A table's file name and content.
 type File<'a> = (&'a str, Vec<u8>);
 
-/// Queries these tables without noise. Returns the CSV answer or the error, and standard error.
+/// Runs a query without noise, with each file as the table of one agency. Returns the CSV answer or the error, and
+/// standard error.
 fn run_query(files: &[File<'_>], arguments: &[&str]) -> (Result<String, String>, String) {
     let folder = tempfile::tempdir().unwrap();
     for (agency, (name, content)) in files.iter().enumerate() {
@@ -161,7 +162,7 @@ fn unusual_date_formats_are_resolved_by_options() {
     let error =
         run_query(&two_digit_years, &["--date", "D-MON-YY", date_filter_sql]).0.unwrap_err();
     assert!(error.contains("--first-year 1930 says") && !error.contains("first_year"), "{error}");
-    // Together with other agencies' dates, these dates need no option.
+    // `YYYYMMDD` values are recognised as dates without `--date` if another agency has dates in the same column.
     let digits: [File<'_>; 2] =
         [("t.csv", "day\n20240310\n20240311\n".into()), two_digit_years[1].clone()];
     let expected_counts = Ok("day,n\n2024-03-10,2\n2024-03-11,2\n");
@@ -181,7 +182,7 @@ fn unusual_date_formats_are_resolved_by_options() {
     );
 }
 
-/// Ambiguous cells are reported, and values that cannot be ordered match no range.
+/// Ambiguous cells are reported. A cell that is not a date never satisfies a comparison with a date.
 #[test]
 fn cells_of_an_unexpected_type_are_reported() {
     let date_filter_sql = "SELECT COUNT(*) AS n FROM t WHERE x >= '2024-03-11'";

@@ -1,7 +1,8 @@
 //! Tests of fairness attribution and repair. Eight US states train a model whose recall of high incomes is lower for
 //! women than for men, because two states' tables lack many such women.
 //!
-//! The test always runs on synthetic data, and 40 times on census data if those files are present.
+//! One test uses synthetic data and always runs. The tests on census data run only with `cargo xtask test --all`, and
+//! only if the census files are present.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -58,7 +59,7 @@ fn run(job: &JobSpec, (data, tables): (&DataDir, &Tables), seed: u64) -> (Replay
     (replayed, fairness)
 }
 
-/// Returns the job with the training exclusions that its fairness counts recommend.
+/// Returns the repair job: `job` with the exclusion of training records that its fairness results recommend.
 fn repair_job(job: &JobSpec, fairness: &Fairness) -> JobSpec {
     let file =
         repair::write_repair_job("income", &toml::to_string(job).unwrap(), fairness).unwrap();
@@ -110,8 +111,8 @@ fn check_budget(replayed: &Replay) {
     let (spec, plan) = (replayed.job.spec(), replayed.job.plan());
     let unit = ProtectedUnit::from_job(spec, plan.main().version).unwrap_or_default();
     let cost = JobCost::from_privacy(plan.privacy.as_ref().unwrap(), unit, 0).unwrap();
-    let account = |epsilon| BudgetLimit::new(epsilon, spec.privacy.delta).unwrap().for_unit(unit);
-    assert!(account(BUDGET).fits_job(&cost) && !account(BUDGET / 4.0).fits_job(&cost));
+    let budget_limit = |epsilon| BudgetLimit::new(epsilon, spec.privacy.delta).unwrap().for_unit(unit);
+    assert!(budget_limit(BUDGET).fits_job(&cost) && !budget_limit(BUDGET / 4.0).fits_job(&cost));
 }
 
 #[test]
@@ -126,7 +127,7 @@ fn attribution_ranks_biased_states_first_and_repair_closes_the_gap() {
     );
     check_budget(&replayed);
     check_accuracy_does_not_reveal_bias(&accuracy_by_state(&replayed, &tables));
-    // The attribution also shows the cause: the agency has hardly any women with a high income.
+    // The attribution also shows the cause: the two biased states have hardly any women with a high income.
     let agencies = &fairness.attribution.as_ref().unwrap().agencies;
     let positive_women = |rank: usize| agencies[rank].positives[1].unwrap();
     assert!(
@@ -167,8 +168,8 @@ fn probability_gap(replayed: &Replay, tables: &Tables) -> f64 {
     men - women
 }
 
-/// Returns the gap after retraining without `state`. Training is noiseless and full-batch, because noise changes the
-/// gap as much as removing a state does.
+/// Returns the `probability_gap` after retraining without `state`. Training is noiseless and full-batch, because noise
+/// changes the gap as much as removing a state does.
 fn gap_without(state: Option<&str>, job: &JobSpec, (data, tables): (&DataDir, &Tables)) -> f64 {
     let mut job = job.clone();
     job.agencies.retain(|agency| Some(agency.as_str()) != state);
@@ -252,7 +253,7 @@ fn attribution_finds_biased_states_in_most_census_runs() {
 #[test]
 fn census_attribution_matches_leave_one_out_retraining() {
     let (mut job, folder) = (scenario().job, tempfile::tempdir().unwrap());
-    // The prediction assumes that training has converged.
+    // Attribution by influence functions assumes that training has converged.
     (job.privacy.clip_norm, job.training.rounds) = (1.0, 60);
     let Some(data) = write_census_tables(folder.path(), &job.agencies) else { return };
     let tables = data.load(&job.agencies, &job.data).unwrap();

@@ -79,7 +79,7 @@ fn parallel_tasks_give_the_same_results_as_one_run() {
     assert_eq!(cell_files, 4, "a file for each cell, and nothing else");
 }
 
-/// Five agencies cannot form a sum that requires at least nine.
+/// The cells with `min_survivors = 9` are infeasible, because the job has only five agencies.
 #[test]
 fn infeasible_cells_are_reported_before_training() {
     let dir = tempfile::tempdir().unwrap();
@@ -89,9 +89,9 @@ fn infeasible_cells_are_reported_before_training() {
     program.args(["sweep", "--seeds", "2", "--trainer", "reference", "--progress", "json"]);
     let output = program.arg("--out").arg(&out).arg(&file).output().unwrap();
     let reported = String::from_utf8_lossy(&output.stderr);
-    let first = reported.lines().position(|line| line.contains("min-survivors-9-2 is left out"));
-    let trained = reported.lines().position(|line| line.contains("\"event\":\"cell\""));
-    assert!(output.status.success() && first.is_some() && first < trained, "{reported}");
+    let warning_line = reported.lines().position(|line| line.contains("min-survivors-9-2 is left out"));
+    let first_result_line = reported.lines().position(|line| line.contains("\"event\":\"cell\""));
+    assert!(output.status.success() && warning_line.is_some() && warning_line < first_result_line, "{reported}");
     assert_eq!(runs(&out).len(), 2);
     let table = std::fs::read_to_string(out.join("results.md")).unwrap();
     assert!(table.contains("Left out: toy-record-secure-aggregation"), "{table}");
@@ -149,7 +149,7 @@ fn killed_sweep_resumes_and_keeps_finished_cells() {
     run(&file, &out, None).unwrap();
     let all = finished();
     assert_eq!(all.len(), 4);
-    // Finished runs keep their original timings.
+    // The files of finished cells are unchanged, including their timings, so those cells were not run again.
     assert!(finished_before.iter().all(|(path, text)| all.get(path) == Some(text)));
 }
 

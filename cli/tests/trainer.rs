@@ -11,7 +11,7 @@ use tributary_training::{Compute, remote};
 #[test]
 fn worker_trainer_gets_the_same_filtered_environment_as_a_local_one() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    // `simulate` starts the trainer in its own directory. This mock prints its environment.
+    // `simulate` looks for the trainer program next to its own executable. The mock trainer prints its environment.
     let [simulate, program] = ["simulate", remote::PROGRAM].map(|name| folder.path().join(name));
     std::fs::hard_link(env!("CARGO_BIN_EXE_simulate"), &simulate).unwrap();
     std::fs::write(&program, "#!/bin/sh\nenv\n").unwrap();

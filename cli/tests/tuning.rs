@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use tributary_data::language::byte_pairs::train_tokenizer;
 use tributary_federation::trainers::program_is_built;
 
+/// The embedding dimension of the base model.
 const WIDTH: usize = 24;
 
 /// Writes a tiny base model with the GPT-2 architecture.
@@ -26,6 +27,7 @@ fn write_base_model(folder: &Path) {
                          "vocab_size": tokens });
     fs::write(folder.join("config.json"), config.to_string()).unwrap();
     fs::write(folder.join("tokenizer.json"), tokenizer.json).unwrap();
+    // Each tensor's name, its shape, and whether it is a layer-norm scale.
     let mut tensors: Vec<(String, Vec<usize>, bool)> = vec![
         ("wte.weight".into(), vec![tokens, WIDTH], false),
         ("wpe.weight".into(), vec![32, WIDTH], false),
@@ -164,6 +166,7 @@ fn conversations_are_drafted_checked_and_tuned() {
     let template = "{% for m in messages %}{{ m.role[0] }}:{{ m.content }};{% endfor %}";
     fs::write(folder.join("small/chat_template.jinja"), template).unwrap();
     let line = |number: usize| {
+        // One conversation in ten has an unsupported role, and another is longer than the model's context.
         let (role, answer) = match number % 10 {
             0 => ("tool", "x".to_owned()),
             1 => ("assistant", "zq".repeat(40)),
@@ -280,7 +283,7 @@ fn head_trains_on_frozen_pretrained_weights() {
     let released = safetensors::SafeTensors::deserialize(&released).unwrap();
     assert_eq!(released.names(), ["head"]);
 
-    // A file with the agreed name but different content is rejected.
+    // A weights file that does not match the hash in the job is rejected.
     fs::write(&path, &file[..file.len() - 1]).unwrap();
     let refused = simulate(folder, &["run", "scenario.toml", "--out", "other"]);
     let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();

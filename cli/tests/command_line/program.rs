@@ -177,7 +177,7 @@ fn a_query_goes_to_local_files_or_to_agencies() {
         1,
         &no_identity,
     );
-    // An option outranks the environment.
+    // A command-line option takes precedence over an environment variable.
     let both = format!("TRIBUTARY_IDENTITY=ada query --data-dir central {COUNT_SQL}");
     assert_output(working_dir, &both, 1, &no_dataset);
     assert_output(

@@ -5,8 +5,8 @@ use tributary_cli::respell_commands;
 
 use super::{flatten_matches, parse, parse_separate};
 
-/// Returns each command line of `released.txt`, and whether it is valid as it stands. A line with an appended option
-/// may require or conflict with another option.
+/// Returns each command line of `released.txt`, and whether it must parse without any error. A line with an appended
+/// option may require or conflict with another option.
 fn released_lines() -> Vec<(String, bool)> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/command_line/released.txt");
     let text = std::fs::read_to_string(path).unwrap();

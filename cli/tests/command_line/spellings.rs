@@ -1,4 +1,4 @@
-//! Alternative spellings of commands, and how jobs and datasets are named.
+//! Tests of command aliases, and of specifying a job or dataset either as a positional argument or with an option.
 
 use clap::error::ErrorKind;
 

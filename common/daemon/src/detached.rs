@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 /// Interval between checks of whether a child process has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// One lock per name, held while that work runs. A thread can outlive the task that started it, so a later task must
-/// wait for it.
+/// One lock for each `name` passed to `run_on_thread`, held while work with that name runs. A thread can outlive the
+/// task that started it, so a later task must wait for it.
 static LOCKS_BY_NAME: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>> =
     Mutex::new(BTreeMap::new());
 

@@ -65,7 +65,7 @@ impl Finding {
         self
     }
 
-    /// Adds a fix to a note.
+    /// Sets the shell command that fixes the finding.
     pub fn with_fix(&mut self, command: impl Into<String>) -> &mut Self {
         self.fix = Some(command.into());
         self
@@ -113,7 +113,7 @@ impl Report {
     }
 
     /// Returns false and adds a problem if this user may not read the data directory, which would otherwise look empty.
-    /// `doctor` is the command to repeat as its owner.
+    /// `doctor` is the `doctor` command line, which the fix suggests running again as the directory's owner.
     pub fn check_access(&mut self, data_dir: &Path, doctor: &str) -> bool {
         let is_denied = std::fs::read_dir(data_dir)
             .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);

@@ -22,8 +22,8 @@ pub fn init_with_moved_modules(json: bool, moved: &[(&str, &str)]) {
         .with_env_filter(filter)
         .with_ansi(colours)
         .with_writer(std::io::stderr);
-    let done = if json { builder.json().try_init() } else { builder.try_init() };
-    if let Err(error) = done {
+    let result = if json { builder.json().try_init() } else { builder.try_init() };
+    if let Err(error) = result {
         eprintln!("note: logging was already initialised: {error}");
     }
 }

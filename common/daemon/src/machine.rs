@@ -20,7 +20,7 @@ pub fn is_loopback_host(host: &str) -> bool {
 /// The likely remedy when a listener cannot be bound.
 pub fn listen_advice(error: &io::Error) -> &'static str {
     match error.kind() {
-        // The kernel's answer to a port that `SocketBindDeny=` forbids is EPERM.
+        // Binding fails with EPERM if systemd's `SocketBindDeny=` forbids the port.
         io::ErrorKind::PermissionDenied => {
             "under systemd the unit has to allow the port with `SocketBindAllow=tcp:PORT`, and ports below 1024 need \
              privileges that the service lacks"
@@ -30,10 +30,10 @@ pub fn listen_advice(error: &io::Error) -> &'static str {
     }
 }
 
-/// Binds the listener that the setting `key` names.
+/// Binds a listener to `address`. `key` is the name of the setting that contains the address.
 ///
 /// # Errors
-/// With the setting, the address and the likely remedy.
+/// If binding fails. The message includes the setting, the address and the likely remedy.
 pub async fn listen(key: &str, address: SocketAddr) -> anyhow::Result<tokio::net::TcpListener> {
     tokio::net::TcpListener::bind(address).await.map_err(|error| {
         anyhow::anyhow!("{key}: listening on {address}: {error}; {}", listen_advice(&error))

@@ -22,8 +22,8 @@ pub fn system_authorities_pem() -> Vec<u8> {
     blocks.collect::<String>().into_bytes()
 }
 
-/// Explains a failed TLS handshake, with the remedy. `ca_setting` names the setting for the server's authority. `None`
-/// if the error has another cause.
+/// Explains a failed TLS handshake, with the remedy. `ca_setting` is the name of the setting that selects the server's
+/// CA certificate. Returns `None` if the error has another cause.
 pub fn explain(error: &(dyn Error + 'static), ca_setting: &str) -> Option<String> {
     use AlertDescription as Alert;
     match tls_cause(error)? {

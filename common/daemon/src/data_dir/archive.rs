@@ -139,7 +139,7 @@ impl StagingFolder {
     /// [`RestoreRule::MustBeAbsent`], `keys` selects whether secret parts are included, and `now` is in Unix seconds.
     ///
     /// # Errors
-    /// If something cannot be read or written; then there is no backup.
+    /// If a file cannot be read or written. No backup is created in that case.
     pub fn finish(
         self,
         out: &Path,
@@ -200,7 +200,8 @@ pub fn restore(
 }
 
 /// As [`restore`]. If `state` is given, that file is moved into the place of the part with
-/// [`RestoreRule::MustBeAbsent`], which the backup then need not hold. It must be on the directory's file system.
+/// [`RestoreRule::MustBeAbsent`], which the backup then need not contain. `state` must be on the same file system as
+/// `dir`.
 ///
 /// # Errors
 /// As [`restore`].
@@ -414,8 +415,8 @@ fn write(path: &Path, contents: &Contents, files: &[(&str, &Path)]) -> io::Resul
 }
 
 fn digest_file(path: &Path) -> Result<FileDigest, ArchiveError> {
-    let item = File::open(path).and_then(digest_stream);
-    item.map_err(io_context(|| format!("reading {}", path.display())))
+    let digest = File::open(path).and_then(digest_stream);
+    digest.map_err(io_context(|| format!("reading {}", path.display())))
 }
 
 /// Computes the length and hash of a stream, one chunk at a time.

@@ -71,7 +71,8 @@ impl fmt::Display for DiskProblem {
     }
 }
 
-/// The short message for users other than administrators. "It" is the daemon, which the surrounding sentence names.
+/// The short message for users other than administrators. Callers put it into a sentence that names the daemon, to
+/// which "it" and "its" refer.
 impl fmt::Display for DiskCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

@@ -34,7 +34,7 @@ pub async fn copy(from: &SqlitePool, to: &Path) -> Result<(), sqlx::Error> {
 /// Runs SQLite's integrity check and returns whether it passed.
 ///
 /// # Errors
-/// If it cannot be read.
+/// If the database cannot be read.
 pub async fn is_intact(pool: &SqlitePool) -> Result<bool, sqlx::Error> {
     let row = sqlx::query("PRAGMA integrity_check").fetch_one(pool).await?;
     Ok(row.try_get::<String, _>(0)? == "ok")

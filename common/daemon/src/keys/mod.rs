@@ -1,4 +1,4 @@
-//! The private keys of a daemon: one signs protocol messages, the other released models.
+//! The private keys of a daemon: one signs protocol messages, and the other signs released models.
 
 pub mod release_key;
 pub mod signing_key;

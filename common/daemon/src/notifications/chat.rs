@@ -46,7 +46,7 @@ impl BodyFormat {
         let extra_fields = match self {
             // Escape `&`, because Slack decodes HTML entities even with formatting disabled.
             Self::Slack => return json!({ "text": text.replace('&', "&amp;"), "mrkdwn": false }),
-            // Google Chat answers 400 to any field that its `Message` lacks.
+            // Google Chat responds with HTTP 400 if the body has a field that its `Message` schema does not define.
             Self::GoogleChat => return json!({ "text": text }),
             Self::Json => vec![("text", text.into())],
             // Teams Workflows ignore the notification's own JSON fields. Those fields are still sent, because Azure

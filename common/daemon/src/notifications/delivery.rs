@@ -29,8 +29,9 @@ pub(super) enum FailureKind {
     /// The target refuses the batch as a whole, for example for its size. The batch is split in half and retried; a
     /// batch of one notification is dropped.
     RefusedTogether,
-    /// The refusal may concern this content or every call, like the 403 of a firewall. The batch is split in half and
-    /// retried; a batch of one notification is dropped only if the target accepts a later one.
+    /// It is unclear whether the target refuses only this content or every call, as with HTTP 403 from a firewall. The
+    /// batch is split in half and retried; a batch of one notification is dropped only if the target accepts a later
+    /// one.
     Ambiguous,
 }
 

@@ -15,7 +15,8 @@ pub(super) fn append(path: &Path, lines: &str) -> io::Result<()> {
     if !metadata.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
-    // Read one extra byte to detect the start of a line. The start of the file also counts as one.
+    // Check whether the file already ends with a prefix of `lines` that begins at the start of a line. One extra byte
+    // is read to find the preceding newline, and a newline is assumed before the start of the file.
     let tail_offset = metadata.len().saturating_sub(lines.len() as u64 + 1);
     let mut tail = if tail_offset == 0 { vec![b'\n'] } else { Vec::new() };
     file.seek(SeekFrom::Start(tail_offset))?;

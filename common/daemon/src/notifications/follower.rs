@@ -106,8 +106,8 @@ impl Follower {
                 .run(),
             );
         }
-        // Delete the cursors of removed targets, so that a target added again months later gets no backlog. Keep those
-        // of whole-log targets, whose copy must have no gap.
+        // Delete the cursors of removed targets, so that a target added again months later gets no backlog. Keep the
+        // cursors of targets that receive the whole audit log, because their copy must have no gap.
         for name in cursors.into_keys() {
             if !name.ends_with(WHOLE_LOG_SUFFIX) {
                 source.save_cursor(&name, None).await?;
@@ -238,8 +238,8 @@ impl<S: Source> DeliveryTask<S> {
     }
 
     /// Determines whether an ambiguous refusal concerns the content of `call`. It does if the target accepts a later
-    /// call and then refuses this one again. Removes the settled calls from `later`. `length` is the length of the
-    /// audit log.
+    /// call and then refuses this one again. `later` is the queue of the following calls; those used as probes are
+    /// removed from it. `length` is the length of the audit log.
     async fn try_later_calls<'a>(
         &mut self,
         call: &'a [Notification],

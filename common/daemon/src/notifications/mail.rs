@@ -109,7 +109,7 @@ impl Mail {
         Ok(Self { to, footer, from, server, encryption, account, ca, finished_recipients })
     }
 
-    /// Returns a copy with the same server and sender, addressed to one other recipient.
+    /// Returns a copy with the same server and sender, with `to` as its only recipient.
     pub(super) fn addressed_to(&self, to: Address, footer: &str) -> Self {
         let (to, footer) = (vec![Mailbox::new(None, to)], footer.to_owned());
         Self { to, footer, finished_recipients: Arc::default(), ..self.clone() }
@@ -201,7 +201,7 @@ impl Mail {
         let message = self.message(notices, sender)?.formatted();
         let mut connection = self.connect()?;
         let outcomes = smtp::send(&mut connection, &self.from.email, recipients, &message);
-        // Sends QUIT, whose reply changes no outcome.
+        // `abort` sends QUIT. The reply is ignored, because the outcomes are already known.
         connection.abort();
         let outcomes = outcomes?;
         // If the server refuses every configured recipient, the cause is usually a configuration error, such as a

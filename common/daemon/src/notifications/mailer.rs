@@ -38,7 +38,7 @@ pub struct MailerConfig {
     pub ca: Option<PathBuf>,
 }
 
-/// One paragraph of a message. The first one is also its subject.
+/// One paragraph of a message. The text of the first paragraph is also the message's subject.
 #[derive(Debug, Clone)]
 pub struct Paragraph {
     /// An identifier of letters, digits and hyphens. It is stable across retries, so that mailboxes drop duplicates.

@@ -1,6 +1,6 @@
 //! Helpers for network targets: server addresses, TLS trust and secret files.
 //!
-//! Files are read for each call, because they may be renewed without notice.
+//! Certificate and secret files are read again for each delivery, because they may be replaced while the daemon runs.
 
 use std::fmt;
 use std::path::Path;

@@ -22,7 +22,8 @@ pub struct Sender {
 /// The human-readable summary of an audit event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventSummary {
-    /// The kind, as named in the `only` setting. `None` if only whole-log targets receive the event.
+    /// The kind, as named in the `only` setting. `None` if the event goes only to targets that receive the whole audit
+    /// log.
     pub kind: Option<&'static str>,
     /// A sentence that describes the event.
     pub text: String,

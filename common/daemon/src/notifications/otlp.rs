@@ -13,7 +13,8 @@ pub(super) const PATH: &str = "/v1/logs";
 /// `SEVERITY_NUMBER_INFO`.
 const INFO: u8 = 9;
 
-/// Builds a request whose record bodies are the signed lines for a whole-log target, and the summaries otherwise.
+/// Builds a request with one log record per notification. The body is the signed audit log line if the target receives
+/// the whole audit log (the kind is then `record`), and the event's summary otherwise.
 pub(super) fn build_request(
     notices: &[Notification],
     is_whole_log: bool,

@@ -75,7 +75,7 @@ pub(super) fn send(
         });
     }
     if !outcomes.iter().any(|outcome| matches!(outcome, RecipientOutcome::Delivered)) {
-        // The outcomes stand even if the server closes the connection now.
+        // No recipient was accepted, so cancel the transaction. A failure of RSET does not change the outcomes.
         let _ = connection.command(Rset);
         return Ok(outcomes);
     }

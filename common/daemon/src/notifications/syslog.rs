@@ -57,6 +57,7 @@ pub(super) enum Syslog {
     Tls {
         server: Server,
         ca: Option<PathBuf>,
+        /// The files with the client certificate and its private key.
         client_identity: Option<(PathBuf, PathBuf)>,
     },
 }
@@ -102,7 +103,8 @@ impl Syslog {
         }
     }
 
-    /// Sends the signed lines to a whole-log target, and the summaries otherwise.
+    /// Sends the signed audit log lines, with the message ID `record`, if the target receives the whole audit log.
+    /// Otherwise sends the events' summaries.
     pub(super) fn send(
         &self,
         notices: &[Notification],
@@ -162,7 +164,7 @@ fn host_name() -> String {
     if fits { name } else { "-".to_owned() }
 }
 
-/// Sends each message, and returns the indices of those that no datagram can hold.
+/// Sends each message, and returns the indices of those that are too long for a datagram.
 #[cfg(unix)]
 fn send_datagrams(path: &Path, messages: impl Iterator<Item = String>) -> io::Result<Vec<usize>> {
     let socket = std::os::unix::net::UnixDatagram::unbound()?;
@@ -209,7 +211,7 @@ fn send_over_tls(server: &Server, session: ClientConnection, frames: &str) -> io
 }
 
 fn connect(server: &Server) -> io::Result<TcpStream> {
-    let mut last = io::Error::other("the host name resolves to no address");
+    let mut last_error = io::Error::other("the host name resolves to no address");
     for address in (server.host.as_str(), server.port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, TIMEOUT) {
             Ok(stream) => {
@@ -217,10 +219,10 @@ fn connect(server: &Server) -> io::Result<TcpStream> {
                 stream.set_write_timeout(Some(TIMEOUT))?;
                 return Ok(stream);
             }
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 /// Checks that the server does not close the connection immediately, as it does when it rejects the client or is a load

@@ -157,7 +157,7 @@ impl Target {
         }
     }
 
-    /// Makes one call, with a time limit.
+    /// Makes one attempt to deliver `notices`, with a time limit.
     pub(super) async fn deliver(
         &self,
         notices: &[Notification],

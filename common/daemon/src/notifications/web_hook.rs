@@ -42,7 +42,8 @@ pub(super) struct WebHook {
     token_file: Option<PathBuf>,
     secret_file: Option<PathBuf>,
     ca: Option<PathBuf>,
-    /// The cached client, with the contents of `ca` and its creation time. Loading the system's trust store is slow.
+    /// The contents of `ca` when the client was created, the time of that creation, and the client. It is cached
+    /// because loading the system's trust store is slow.
     cached_client: Arc<Mutex<Option<(String, Instant, ureq::Agent)>>>,
 }
 
@@ -210,7 +211,8 @@ fn signing_key(file: &Path) -> Result<hmac::Key, String> {
     Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes))
 }
 
-/// The pause that a response asks for, in seconds or as a date (RFC 9110, section 10.2.3); zero without one.
+/// Returns the delay from the `Retry-After` header, which contains seconds or a date (RFC 9110, section 10.2.3).
+/// Returns zero if the header is missing or invalid.
 fn retry_after(headers: &http::HeaderMap) -> Duration {
     let value = headers.get(http::header::RETRY_AFTER).and_then(|value| value.to_str().ok());
     let value = value.unwrap_or_default();
@@ -219,7 +221,7 @@ fn retry_after(headers: &http::HeaderMap) -> Duration {
     value.parse().ok().map(Duration::from_secs).or_else(until_date).unwrap_or_default()
 }
 
-/// Removes the parts of the request that are secrets from a response, which may quote them.
+/// Redacts the token and the URL's path and query from a response body, because a server may echo them.
 fn without_secrets(text: String, address: &Url, token: Option<&str>) -> String {
     let decoded: Vec<_> = address.query_pairs().map(|(_, value)| value).collect();
     let parts = [address.path()].into_iter().chain(address.path().split('/'));

@@ -9,7 +9,7 @@ use super::settings::ProviderSettings;
 const MAX_GROUPS: usize = 1000;
 const MAX_GROUP_BYTES: usize = 1000;
 
-/// Longest email address (RFC 5321, 4.5.3.1.3), bytes.
+/// Maximum length of an email address, in bytes (RFC 5321, 4.5.3.1.3).
 const MAX_EMAIL_BYTES: usize = 254;
 
 /// The identity provider's claims about a user.
@@ -72,7 +72,8 @@ impl Claims {
     }
 }
 
-/// Whether an ID token lacks a claim on which roles or projects depend.
+/// Whether to call the UserInfo endpoint: the settings allow it, and the ID token lacks the groups or the verified
+/// email address that the site needs.
 pub(super) fn needs_user_info(token: &Value, settings: &ProviderSettings) -> bool {
     let lacks_email = settings.needs_email && verified_email(token).is_none();
     let lacks_groups =

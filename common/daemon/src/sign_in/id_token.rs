@@ -15,7 +15,7 @@ pub const MAX_CLOCK_SKEW: i64 = 120;
 /// Maximum age of a token, in seconds. Tokens are freshly issued, but Entra ID backdates them by five minutes.
 const MAX_AGE: i64 = 600;
 
-/// Longest subject (OpenID Connect Core, 2), bytes.
+/// Maximum length of the `sub` claim, in bytes (OpenID Connect Core, 2).
 const MAX_SUBJECT: usize = 255;
 
 /// The member of `events` that makes a token a logout token.
@@ -80,7 +80,8 @@ pub fn check_logout(
     logout_claims(&verify_signature(token, keys)?, settings, now)
 }
 
-/// Checks all of a logout token but its signature, so that an arbitrary request causes no call to the provider.
+/// Checks everything in a logout token except its signature, so that an obviously invalid token is rejected without
+/// fetching the provider's keys.
 pub fn precheck_logout(token: &str, settings: &ProviderSettings, now: i64) -> Result<(), Refusal> {
     header(token)?;
     let claims = jsonwebtoken::dangerous::insecure_decode_claims::<Value>(token);

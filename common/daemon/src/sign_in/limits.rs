@@ -13,7 +13,7 @@ use tributary_transport::LogThrottle;
 
 use super::{Refusal, Secret};
 
-/// Maximum number of concurrent calls of one kind. Each occupies a thread.
+/// Maximum number of concurrent calls to the identity provider per `CallLimiter`. Each call occupies a thread.
 const MAX_CONCURRENT_CALLS: usize = 4;
 
 /// How long a failed call keeps its permit. Waiting calls are served in order and limited by the site's 128
@@ -28,7 +28,8 @@ const MAX_REDEEMED_SIGN_INS: usize = 4096;
 pub const MAX_LOG_LINES: u64 = 10;
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Limits concurrent calls of one kind to the identity provider.
+/// Limits concurrent calls to the identity provider. Beginning a sign-in, finishing one and back-channel logout each
+/// have their own limiter.
 pub(super) struct CallLimiter(Arc<Semaphore>);
 
 /// Hashes of the most recent sign-ins that returned with an authorization code.

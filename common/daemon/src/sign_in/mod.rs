@@ -105,8 +105,8 @@ impl RelyingParty {
         self.begin_limiter.run(move || provider.authorization_url(&browser, has_signed_out)).await
     }
 
-    /// Completes a sign-in from the provider's redirect, and returns the user and their ID token. Only one attempt is
-    /// allowed.
+    /// Completes a sign-in from the provider's redirect, and returns the user and their ID token. Each `browser` secret
+    /// can be used for only one code exchange.
     ///
     /// # Errors
     /// The reason why the sign-in was refused.
@@ -191,6 +191,7 @@ impl RelyingParty {
     /// Logs why a sign-in was refused, with a rate limit. `subject` is the user's identifier at the provider.
     pub fn log(&self, refusal: &Refusal, subject: Option<&str>) {
         if let Some(left_out) = self.log_throttle.admit_line(refusal, Instant::now()) {
+            // The log field `left_out` is the number of refusals that the rate limit kept out of the log.
             let left_out = Some(left_out).filter(|count| *count > 0);
             tracing::warn!(subject, left_out, "a sign-in failed: {}", refusal.operator_message());
         }

@@ -75,7 +75,7 @@ impl Provider {
     }
 
     /// Returns the URL at which a browser signs in. If the browser `has_signed_out`, the provider must not reuse the
-    /// session of the last person.
+    /// previous user's session.
     pub fn authorization_url(
         &self,
         browser: &Secret,

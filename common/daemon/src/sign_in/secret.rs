@@ -59,7 +59,7 @@ impl Secret {
     }
 }
 
-/// The challenge of a verifier by the method `S256` (RFC 7636, 4.2).
+/// Computes the PKCE code challenge for `verifier` with the method `S256` (RFC 7636, 4.2).
 pub(super) fn challenge(verifier: &str) -> String {
     URL_SAFE_NO_PAD.encode(digest::digest(&digest::SHA256, verifier.as_bytes()))
 }

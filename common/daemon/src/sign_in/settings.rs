@@ -51,7 +51,7 @@ pub struct ProviderSettings {
     /// same browser, and none otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
-    /// Whether to query the provider's UserInfo endpoint when the ID token lacks a required claim.
+    /// Whether to query the provider's UserInfo endpoint when the ID token lacks a needed groups or email claim.
     #[serde(default = "default_userinfo")]
     pub userinfo: bool,
     /// How a sign-out is forwarded to the provider. The calling code sets this field and the following ones.
@@ -82,7 +82,7 @@ pub enum SignOutMethod {
     Local,
 }
 
-/// Accepts a list, or one text with spaces between the values, as providers' guides write it.
+/// Deserialises a list of strings, or one space-separated string, which is the form that providers' guides use.
 ///
 /// # Errors
 /// For a value of another type.

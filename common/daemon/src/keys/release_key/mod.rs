@@ -16,7 +16,7 @@ use rustls_pki_types::PrivatePkcs8KeyDer;
 use rustls_pki_types::pem::PemObject as _;
 use zeroize::Zeroizing;
 
-/// Characters of a line in PEM (RFC 7468).
+/// Number of characters per line in PEM (RFC 7468).
 const PEM_LINE_LENGTH: usize = 64;
 
 /// The key that signs released models cannot be used.
@@ -74,7 +74,7 @@ impl ReleaseKey {
         Ok(signature.as_ref().to_vec())
     }
 
-    /// The public key, PEM as OpenSSL writes it.
+    /// Returns the public key as PEM, formatted as OpenSSL writes it.
     #[must_use]
     pub fn public_pem(&self) -> String {
         self.public_pem.clone()

@@ -125,7 +125,7 @@ async fn only_whole_log_targets_get_history_and_all_resume_from_cursors() {
     let text = |line: &String| serde_json::from_str::<Value>(line).unwrap()["text"].clone();
     let notifications: Vec<Value> = lines(&dir.join("news")).iter().map(text).collect();
     assert_eq!(notifications, ["one line ", "meanwhile"]);
-    // The target is removed from the settings.
+    // When both targets are removed from the settings, only the one for the whole audit log keeps its cursor.
     drop(log.follow(dir, json!([]), &metrics).await);
     assert!(log.cursor("file:news").is_none() && log.cursor("file:copy (whole record)").is_some());
 }
@@ -236,6 +236,7 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
 #[test]
 fn certificate_expires_soon_when_renewal_is_overdue() {
     let day = |days: u64| std::time::UNIX_EPOCH + Duration::from_secs(days * 24 * 3600);
+    // The certificate is issued on day 0. `ends` is the day on which it expires, and `now` is the current day.
     for (ends, now, expected) in
         [(365, 357, false), (365, 359, true), (365, 366, false), (12, 8, false), (12, 10, true)]
     {

@@ -1,4 +1,5 @@
-//! Permanent and temporary refusals of mail servers, web hooks, collectors, sockets and commands; the bodies for chat tools.
+//! Tests of permanent and temporary refusals by mail servers, webhooks, collectors, sockets and commands, and of the
+//! request bodies for chat tools.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -53,7 +54,7 @@ impl Fixture {
     }
 }
 
-/// One call with a test notification.
+/// Makes one attempt to deliver a test notification to the target that `config` describes.
 async fn deliver_test_notification(
     config: Value,
     dir: &Path,
@@ -128,6 +129,7 @@ async fn spam_filter_drops_only_the_offending_notification() {
 
 #[tokio::test]
 async fn mail_is_kept_while_the_server_refuses_the_sender() {
+    // Each case lists the SMTP command that fails, the reply, and whether the notifications are kept for a retry.
     for (command, reply, is_kept) in [
         ("MAIL", "550 5.7.1 sender not allowed", true),
         ("RCPT", "554 5.7.1 relay access denied", true),
@@ -222,7 +224,7 @@ async fn mail_authenticates_with_the_current_access_token() {
 
 #[tokio::test]
 async fn a_web_hook_that_refuses_some_entries_gets_the_later_ones_in_order() {
-    // The body of an entry is the status with which it is answered.
+    // Each entry's body starts with the HTTP status that the mock returns for it.
     let server = mocks::http(|_, body| {
         (body["entry"]["body"].as_str().unwrap()[..3].parse().unwrap(), "", String::new())
     });
@@ -236,7 +238,8 @@ async fn a_web_hook_that_refuses_some_entries_gets_the_later_ones_in_order() {
 #[tokio::test]
 async fn a_web_hook_that_refuses_every_call_loses_nothing() {
     let lose_nothing = async |status: u16| {
-        // The server recovers between two attempts. An ambiguous refusal is tried with each of the three entries.
+        // The server recovers between two attempts. If the status is ambiguous (`FailureKind::Ambiguous`), the first
+        // attempt sends all three entries, so three requests must fail.
         let mut failures = if matches!(status, 400 | 403 | 404 | 422) { 3 } else { 1 };
         let server = mocks::http(move |_, _| {
             failures -= 1;

@@ -32,7 +32,7 @@ pub struct RoundMeasurement {
     pub error: f64,
     /// Whether the sum matches the checksums that the nodes reported.
     pub exact: bool,
-    /// Processor time of all nodes since their start, up to this round's vectors.
+    /// Total processor time of all nodes, from their start until they had prepared this round's vectors.
     pub nodes_cpu: CpuTime,
     /// Highest peak memory of any node so far, in bytes.
     pub node_peak_rss_bytes: Option<u64>,
@@ -40,7 +40,7 @@ pub struct RoundMeasurement {
 
 /// Drives the aggregator's state machines in sequence.
 pub struct Runner {
-    /// The sessions.
+    /// The connections to the nodes.
     pub hub: Hub,
     federation: Federation,
     config: ServerConfig,
@@ -209,7 +209,7 @@ impl Runner {
 }
 
 impl ActiveRound {
-    /// Counts the time of a phase that has ended.
+    /// If the state machine has entered a new phase, records the duration of the previous one.
     fn record_phase_time(&mut self) {
         let phase = self.machine.phase();
         if phase != self.phase {

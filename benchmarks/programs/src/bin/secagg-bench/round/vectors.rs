@@ -54,7 +54,7 @@ pub struct NodeReport {
 }
 
 impl Arithmetic {
-    /// Chooses the finest quantisation step for which `rounds` rounds fit the ring.
+    /// Chooses the finest quantisation step for which the sum does not overflow a lane within `rounds` rounds.
     pub fn new(size: &RoundSize, bits: LaneBits, rounds: u32) -> Self {
         let clamp = ((1i64 << (bits.bits() - 1)) - 1) / i64::from(size.nodes.max(1));
         // The initial parameters lie in `[-0.1, 0.1]`, and every round adds at most the larger step size.
