@@ -97,16 +97,16 @@ fn with_positive([first, second]: [&str; 2], index: usize) -> Target {
 
 /// Infers from the wording of the values and the column name which value is the event, or returns `None` if unclear.
 fn infer_event_index(column: &str, [first, second]: [&str; 2]) -> Option<usize> {
-    let yes = [means_yes(first, second), means_yes(second, first)].iter().position(|yes| *yes);
+    let yes_index = [means_yes(first, second), means_yes(second, first)].iter().position(|is_yes| *is_yes);
     let scores = [first, second].map(event_score);
-    let has_meaning = |value: &str| split_words(value).iter().any(|word| word_score(word) != 0);
-    if yes.is_some() && !has_meaning(first) && !has_meaning(second) {
+    let has_outcome_word = |value: &str| split_words(value).iter().any(|word| word_score(word) != 0);
+    if yes_index.is_some() && !has_outcome_word(first) && !has_outcome_word(second) {
         // In a column called "censored" or "alive", 1 usually means no event, but data sets differ.
         let words = split_words(column);
         let is_inverted = |word: &String| {
             word_score(word) < 0 || word.contains("censor") || NEGATIONS.contains(&word.as_str())
         };
-        return yes.filter(|_| !words.iter().any(is_inverted));
+        return yes_index.filter(|_| !words.iter().any(is_inverted));
     }
     (scores[0] != scores[1]).then(|| usize::from(scores[1] > scores[0]))
 }
@@ -123,6 +123,7 @@ fn event_score(value: &str) -> i32 {
     if words.iter().filter(|word| word_score(word) != 0).count() > 1 {
         return 0;
     }
+    // "not censored" means an event. Any other negated value, such as "not readmitted", means no event.
     if score < 0 { 1 } else { -1 }
 }
 
@@ -155,6 +156,7 @@ mod tests {
             ("Recurred", "DiseaseFree"),
             ("1", "0"),
             ("1.0", "0.0"),
+            // `pandas.read_sas` returns this tiny number for 0.
             ("1.0", "5.397605346934028e-79"),
             ("Yes", "no"),
         ] {

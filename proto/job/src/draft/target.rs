@@ -89,7 +89,7 @@ impl FromStr for Kind {
             "classes" => Ok(Self::Classes),
             "number" => Ok(Self::Number),
             "count" => Ok(Self::Count),
-            _ => Err("one of classes, number and count"),
+            _ => Err("must be classes, number or count"),
         }
     }
 }
@@ -126,7 +126,7 @@ impl Target {
     /// Converts a binary target to a time-to-event target with the follow-up time in `duration`.
     ///
     /// # Errors
-    /// If there are not two values.
+    /// If the target is not binary. The message is worded to follow the column's name.
     pub fn with_duration(self, duration: &str, intervals: Vec<f64>) -> Result<Self, String> {
         let Self::Pair { positive, negative } = self else {
             return Err(format!(

@@ -95,7 +95,8 @@ impl Bins {
         self.probability_at((bin as f64 + 0.5) / bins as f64)
     }
 
-    /// The probability at a share of the way from the start of the first bin to the end of the last.
+    /// Returns the probability at the position `share`, which runs from 0 at the start of the first bin to 1 at the end
+    /// of the last.
     pub(super) fn probability_at(self, share: f64) -> f64 {
         match self {
             Self::Probability | Self::Confidence | Self::Numbers | Self::Regression { .. } => share,

@@ -74,7 +74,7 @@ pub struct LossComparison {
     pub model: f64,
     /// The constant prediction's loss.
     pub constant: f64,
-    /// The 95 % margin that noise gives their difference; 0 without noise.
+    /// The 95 % bound on the noise in the difference of the two losses; 0 without noise.
     pub margin: f64,
 }
 
@@ -106,8 +106,8 @@ impl PredictionKind {
 }
 
 impl Comparison {
-    /// Sampling variance of a rate observed in `records` independent records, with two records added each way so that a
-    /// rate of 0 is not taken for certain (Agresti and Coull 1998).
+    /// Sampling variance of a rate observed in `records` independent records, with two positive and two negative
+    /// records added so that a rate of 0 does not have a variance of 0 (Agresti and Coull 1998).
     #[must_use]
     pub fn rate_variance(rate: f64, records: f64) -> f64 {
         let adjusted = (rate * records + 2.0) / (records + 4.0);
@@ -160,7 +160,7 @@ impl Calibration {
         weighted_mean(&self.curve, Comparison::gap)
     }
 
-    /// Whether a mean or the curve is clearly off.
+    /// Whether a mean is biased or the calibration curve exceeds its tolerance.
     #[must_use]
     pub fn is_miscalibrated(&self) -> bool {
         self.is_curve_off || self.means.iter().any(|mean| mean.is_biased)

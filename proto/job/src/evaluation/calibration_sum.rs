@@ -1,7 +1,7 @@
 //! Calibration from the sum of an evaluation round: a noisy histogram of predictions by outcome, and the loss.
 //!
-//! Counts that noise made negative are kept, so that sums over bins stay unbiased. Noise enters each margin by the first
-//! order (the delta method).
+//! Counts that noise made negative are kept, so that sums over bins stay unbiased. Noise is propagated to each error
+//! margin with a first-order approximation (the delta method).
 
 use super::LOSS_CAP;
 use super::bins::Bins;
@@ -20,7 +20,7 @@ const MIN_SIGNAL_TO_NOISE: f64 = 5.0;
 /// One bin of the histogram.
 #[derive(Clone, Copy)]
 struct Bin {
-    /// The prediction in its middle.
+    /// The predicted probability in the middle of the bin.
     predicted: f64,
     /// The maximum distance of a prediction in this bin from the bin's middle.
     half_width: f64,
@@ -89,7 +89,8 @@ fn compare(bins: &[Bin], source: &SumProperties) -> Comparison {
     let mean = |value: fn(&Bin) -> f64| bins.iter().map(value).sum::<f64>() / records;
     let predicted = mean(|bin| bin.records * bin.predicted).clamp(0.0, 1.0);
     let observed = mean(|bin| bin.hits).clamp(0.0, 1.0);
-    // One more hit changes the gap by (1 - p) / records, one more miss by -p / records.
+    // One more hit changes the gap by (1 - p) / records, one more miss by -p / records, where p is the bin's predicted
+    // probability.
     let noise = mean(|bin| (1.0 - bin.predicted).powi(2) + bin.predicted.powi(2)) / records;
     let sampling = Comparison::rate_variance(observed, records / source.weight);
     let binning = mean(|bin| bin.records * bin.half_width).max(0.0);
@@ -99,6 +100,7 @@ fn compare(bins: &[Bin], source: &SumProperties) -> Comparison {
 
 /// Merges neighbouring bins into groups of about equal size whose counts clearly exceed their noise.
 fn curve(bins: &[Bin], source: &SumProperties, total: f64) -> Vec<Comparison> {
+    // `share` is the required size as a fraction of the nominal group size, `total / CURVE_GROUPS`.
     let is_enough = |records: f64, bins: usize, share: f64| {
         let noise = source.sigma * (2.0 * bins as f64).sqrt();
         records >= (share * total / CURVE_GROUPS as f64).max(MIN_SIGNAL_TO_NOISE * noise).max(1.0)
@@ -124,7 +126,8 @@ fn binary_losses(counts: &Counts<'_>, source: &SumProperties) -> Option<LossComp
     let [miss_loss, hit_loss] = [negatives, positives].map(|n| -(n / counts.records).ln());
     let constant = (negatives * miss_loss + positives * hit_loss) / counts.records;
     let (model, bins) = (counts.log_loss(), counts.by_bin().0.len() as f64);
-    // Squared derivatives of the loss difference with respect to a negative and a positive count, up to `1 / records`.
+    // Squared derivatives of the loss difference with respect to a negative and a positive count, omitting each
+    // derivative's factor `1 / records`.
     let slopes = [miss_loss, hit_loss].map(|loss| (loss + model - constant).powi(2));
     let variance = LOSS_CAP.powi(2) + bins * slopes.iter().sum::<f64>();
     let margin = z_score(1) * source.sigma * variance.sqrt() / counts.records;
@@ -138,6 +141,7 @@ fn regression_losses(
     source: &SumProperties,
     loss_scale: f64,
 ) -> Option<LossComparison> {
+    // Return `None` if noise dominates the constant prediction's loss.
     RegressionMetrics::from_counts(counts, source, z_score(1))?.explained?;
     let [_, constant] = counts.regression_means()?;
     let constant_noise = LOSS_CAP * counts.mean_noise(constant, source.sigma);
@@ -215,6 +219,7 @@ mod tests {
             let error = (found.loss.model - found.loss.constant) - (exact.model - exact.constant);
             outside_margin += u32::from(error.abs() > found.loss.margin);
         }
+        // A 95 % margin is expected to be exceeded in 20 of the 400 trials.
         assert!(warnings <= 2 && (6..=36).contains(&outside_margin), "{warnings} {outside_margin}");
     }
 }

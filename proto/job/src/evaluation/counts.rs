@@ -23,8 +23,9 @@ pub(super) struct Counts<'a> {
 }
 
 impl<'a> Counts<'a> {
-    /// Interprets a sum as counts. Returns `None` if it has the wrong shape or the noisy total leaves no record.
+    /// Interprets a sum as counts. Returns `None` if it has the wrong shape or the noisy record count is below 1.
     pub(super) fn from_sum(sum: &'a [f64], bins: Bins) -> Option<Self> {
+        // The `n` counts must make up an even number of bins, or a single bin if the model is not binary.
         let fits = |n: &usize| *n > 0 && (n.is_multiple_of(4) || (*n == 2 && !bins.is_binary()));
         let count = sum.len().checked_sub(1).filter(fits)? / 2;
         let (low, high) = (sum.get(..count)?, sum.get(count..count * 2)?);
@@ -167,7 +168,7 @@ impl<'a> Counts<'a> {
         self.mean_noise(self.accuracy(), sigma)
     }
 
-    /// Standard deviation of the log loss's noise, nats.
+    /// Standard deviation of the log loss's noise, in nats.
     pub(super) fn log_loss_noise(&self, sigma: f64) -> f64 {
         let (loss, values) = (self.log_loss(), 2.0 * self.bin_count() as f64);
         let variance = sigma * sigma * (LOSS_CAP * LOSS_CAP + loss * loss * values);
@@ -230,6 +231,7 @@ struct Group {
 mod tests {
     use super::*;
 
+    /// The negatives in four bins, the positives in the same bins, and the loss.
     const SUM: [f64; 9] = [310.0, 40.0, 205.0, 30.0, 21.0, 40.0, 70.0, 190.0, 40.0];
 
     /// Finite differences agree with the analytic derivatives.
@@ -276,7 +278,8 @@ mod tests {
 
     #[test]
     fn single_bin_sum_is_read_as_language_model_counts() {
-        // A hundred windows' worth of tokens, a quarter of them right, at 2 nats a token.
+        // The tokens fill 100 context windows, a quarter of them are predicted correctly, and the loss is 2 nats per
+        // token.
         let sum = [75.0, 25.0, 25.0];
         let counts = Counts::from_sum(&sum, Bins::Confidence).unwrap();
         assert_eq!((counts.records, counts.accuracy(), counts.log_loss()), (100.0, 0.25, 2.0));

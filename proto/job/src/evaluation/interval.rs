@@ -33,8 +33,8 @@ pub struct SumProperties {
     /// Standard deviation of the noise in each value, in records.
     pub sigma: f64,
     /// Maximum weight of one privacy unit, in records: 1 unless persons have several. A unit's records are not
-    /// independent; all sampling variances are multiplied by it, which is their worst case (the design
-    /// effect of Kish 1965, section 5.4, with full correlation within units).
+    /// independent, so all sampling variances are multiplied by this weight, which is the worst case (the design effect
+    /// of Kish 1965, section 5.4, with full correlation within units).
     pub weight: f64,
 }
 
@@ -112,8 +112,8 @@ impl EvaluationMetrics {
 }
 
 /// Sampling variance of an AUC (Hanley and McNeil 1982, "The meaning and use of the area under a receiver operating
-/// characteristic (ROC) curve", equation 1). An AUC of 0 or 1 is moved inwards by half a pair, because the formula
-/// gives zero variance there.
+/// characteristic (ROC) curve", equation 1). The formula gives zero variance for an AUC of 0 or 1, so the AUC is kept
+/// at least `0.5 / n` away from both, where `n` is the size of the smaller class.
 fn auc_variance(counts: &Counts<'_>, auc: f64) -> f64 {
     let Some((negatives, positives)) = counts.class_totals() else { return 0.0 };
     let edge = 0.5 / negatives.min(positives).max(1.0);
@@ -125,8 +125,8 @@ fn auc_variance(counts: &Counts<'_>, auc: f64) -> f64 {
 
 /// Returns the z-score of 95 % intervals that hold simultaneously for `readings` estimates, and so remain valid after
 /// selecting the best: each is computed at 1 - 0.05 / readings (Bonferroni; Dunn 1961, "Multiple comparisons among
-/// means"). Above one reading the quantile is bounded from above by the solution z of `phi(z) / z = 0.025 / readings`
-/// (Mills' ratio, Gordon 1941).
+/// means"). For more than one estimate, the quantile is bounded from above by the solution z of
+/// `phi(z) / z = 0.025 / readings` (Mills' ratio, Gordon 1941).
 #[must_use]
 pub fn z_score(readings: u32) -> f64 {
     z_score_with(readings, f64::exp)
@@ -147,9 +147,9 @@ pub(crate) fn z_score_with(readings: u32, exp: fn(f64) -> f64) -> f64 {
     high
 }
 
-/// Bounds the expected selection bias of the best of `readings` estimates, in the unit of `deviation`. The expected
-/// maximum of n standard normal errors is at most `sqrt(2 ln n)` under any dependence (Boucheron, Lugosi and Massart
-/// 2013, theorem 2.5).
+/// Bounds the expected selection bias of the best of `readings` estimates, each of which has the standard deviation
+/// `deviation`. The expected maximum of n standard normal errors is at most `sqrt(2 ln n)` under any dependence
+/// (Boucheron, Lugosi and Massart 2013, theorem 2.5).
 #[must_use]
 pub fn optimism(deviation: f64, readings: u32) -> f64 {
     deviation * (2.0 * f64::from(readings.max(1)).ln()).sqrt()
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn intervals_match_the_closed_form_formulas() {
-        // 100 negatives and 50 positives, AUC 0.8, as in Hanley and McNeil's formula.
+        // The sum has 100 negatives and 50 positives. The expected variance of its AUC is Hanley and McNeil's formula.
         let mut sum = [60.0, 20.0, 12.0, 8.0, 5.0, 10.0, 10.0, 25.0, 9.0];
         let source = SumProperties { bins: Bins::Probability, sigma: 0.0, weight: 1.0 };
         let actual = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();
@@ -229,6 +229,7 @@ mod tests {
         let source = SumProperties { bins: Bins::Probability, sigma: 6.0, weight: 1.0 };
         // 70 % of the positives fall into the upper two of four bins, and 70 % of the negatives into the lower two.
         let shares = [0.4, 0.3, 0.2, 0.1];
+        // The true accuracy and the true AUC.
         let truth = (0.5 * 0.7 + 0.5 * 0.7, {
             let mut auc = 0.0;
             for (i, p) in shares.iter().rev().enumerate() {

@@ -50,7 +50,7 @@ pub const RECORD_NORM: f64 = std::f64::consts::SQRT_2;
 /// layout with no correct tokens.
 pub const TOKENS_LEN: usize = 3;
 
-/// Coordinates of an evaluation of labels that are numbers or counts: see [`Bins::Regression`].
+/// Length of the evaluation vector for numeric and count labels: see [`Bins::Regression`].
 pub const REGRESSION_LEN: usize = 5;
 
 /// Display name of the `log_loss` field for models with numeric targets.
@@ -62,13 +62,14 @@ pub const DEVIANCE: &str = "mean Poisson deviance";
 /// Display name of the main regression metric, the coefficient of determination.
 pub const R_SQUARED: &str = "R\u{b2}";
 
-/// Display name of the main metric for counts: the fraction of Poisson deviance saved over a constant rate.
+/// Display name of the main metric for counts: the relative reduction in Poisson deviance, compared with predicting a
+/// constant rate.
 pub const EXPLAINED_DEVIANCE: &str = "explained deviance";
 
 /// The type of prediction that a job's evaluations measure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EvaluationKind {
-    /// One logit.
+    /// The probability of the positive class, from one logit.
     Binary,
     /// The most probable class.
     Classes,

@@ -73,7 +73,8 @@ mod tests {
 
     #[test]
     fn metrics_match_a_worked_example() {
-        // Four bins; 10 negatives at the bottom, 5 in the third; 1 positive in the first, 9 in the last.
+        // Of four bins, the first has 10 negatives and 1 positive, the third has 5 negatives, and the last has 9
+        // positives.
         let sum = [10.0, 0.0, 5.0, 0.0, 1.0, 0.0, 0.0, 9.0, 2.5];
         let q = Quality::from_sum(&sum, &source(Bins::Probability, 0.0)).unwrap();
         assert_eq!((q.records, q.accuracy, q.log_loss), (25.0, Some(19.0 / 25.0), 0.8));

@@ -1,7 +1,8 @@
 //! Evaluation of regression and count models: each record's contribution, and the metrics derived from the sum.
 //!
 //! A record's weight of 1 is split over four counts, so that two means can be recovered without increasing its norm.
-//! For a and b in `[0, 1]`, the counts are `(1-a)(1-b)`, `(1-a) b`, `a (1-b)` and `a b`.
+//! With the absolute error `a` and the baseline loss `b`, both scaled to `[0, 1]`, the counts are `(1-a)(1-b)`,
+//! `(1-a) b`, `a (1-b)` and `a b`.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! Early stopping and model selection, as a pure function of the evaluation sums.
 //!
 //! Every party recomputes the decision from the certified sums in its own state, so none has to trust another about it.
-//! Only `+ - * / sqrt` are used, for identical bits.
+//! Only `+ - * / sqrt` are used, so that the results are bit-identical at all parties.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -245,8 +245,8 @@ mod tests {
         let evaluate = |correct_counts: &[i64]| {
             rules.evaluate(&correct_counts.iter().map(|r| sum(*r)).collect::<Vec<_>>())
         };
-        // Each step gains about half a point, so every second evaluation counts as progress over the last one that
-        // did.
+        // Each step gains 0.006 in accuracy and progress requires more than 0.01, so every second evaluation counts as
+        // progress over the last one that did.
         let slow = evaluate(&[700, 706, 712, 718, 724, 730]);
         assert_eq!(slow, StoppingState { best: Some(5), stale: 1, stops: false });
         let flat = evaluate(&[700, 705, 703]);
@@ -267,7 +267,8 @@ mod tests {
         assert_eq!(rules.evaluate(&[noise_dominated]).best, None);
     }
 
-    /// With ten positives and noise of 40, any apparent ranking is noise.
+    /// The noise in a class count over four bins has a standard deviation of 20, so an AUC from ten positives is
+    /// meaningless.
     #[test]
     fn class_count_within_the_noise_gives_no_auc() {
         let rules = SelectionRules {
@@ -360,9 +361,9 @@ mod tests {
                 stopped = stopped.or(now.stops.then_some(now));
                 // No reading so far is better than the best.
                 if let Some(best) = now.best.filter(|_| !now.stops) {
-                    let of = |i: usize| rules.reading(&sums[i]).map(|r| r.value);
+                    let value_at = |i: usize| rules.reading(&sums[i]).map(|r| r.value);
                     for i in 0..n {
-                        let gain = of(i).map(|v| metric.gain(v, of(best).unwrap_or(v)));
+                        let gain = value_at(i).map(|v| metric.gain(v, value_at(best).unwrap_or(v)));
                         prop_assert!(gain.is_none_or(|gain| gain <= 0.0));
                     }
                 }

@@ -10,7 +10,7 @@ const COORDINATES_PER_GROUP: usize = 5;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cells {
     threshold: f64,
-    /// Groups of each column, "other" included.
+    /// The number of groups in each column, "other" included.
     groups: Vec<usize>,
 }
 
@@ -19,7 +19,7 @@ pub struct Cells {
 pub(super) struct Counts {
     /// Counts indexed by label, then by prediction.
     pub(super) records: [[f64; 2]; 2],
-    /// Sum of their predicted probabilities.
+    /// Sum of the records' predicted probabilities.
     pub(super) predicted: f64,
 }
 
@@ -35,7 +35,7 @@ impl Cells {
         Self { threshold, groups: groups.iter().map(|groups| groups.count() + 1).collect() }
     }
 
-    /// Coordinates of the sum.
+    /// Returns the vector's length.
     #[must_use]
     pub fn coordinates(&self) -> usize {
         self.groups.iter().sum::<usize>() * COORDINATES_PER_GROUP

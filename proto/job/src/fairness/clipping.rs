@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn score_bound_grows_with_the_clip_norm_up_to_max_score() {
-        // 2 / sqrt(1 + 3), 1 / sqrt(1 + 3), 6 / sqrt(1 + 6) = 2.27.
+        // The bound is `2 * norm / sqrt(1 + features)`. In the last case that is 2.27, which is capped at `MAX_SCORE`.
         for (norm, features, expected_bound) in [(1.0, 3, 1.0), (0.5, 3, 0.5), (3.0, 6, 1.5)] {
             assert_eq!(
                 Clipping { norm, features }.max_score(),
@@ -100,8 +100,8 @@ mod tests {
             clipping_for(&job(&adaptive), Some(0.5)),
             Some(Clipping { norm: 0.5, features: 2 })
         );
-        let needed = [&linear, &adaptive].map(|text| job(text).attributes_by_clip_norm());
-        assert_eq!(needed, [false, true]);
+        let needs_clip_norm = [&linear, &adaptive].map(|text| job(text).attributes_by_clip_norm());
+        assert_eq!(needs_clip_norm, [false, true]);
         for other in [text("attribution = true\n"), persons] {
             assert_eq!(clipping_for(&job(&other), None), None, "{other}");
         }

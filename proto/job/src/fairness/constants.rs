@@ -2,11 +2,12 @@
 //! version (`version/`). The direction round measures the gradient of a fairness gap and the curvature of the loss. The
 //! attribution round then sums each record's score, its estimated influence on that gap.
 
-/// A count is usable if it is this many noise standard deviations above zero. Ratios with it as denominator are then
-/// accurate to a fifth, and first-order intervals are valid.
+/// A count is usable if it is this many noise standard deviations above zero. Ratios with it as denominator then get a
+/// relative standard error of at most 20 % from it, and first-order intervals are valid.
 pub(super) const MIN_SIGNAL_TO_NOISE: f64 = 5.0;
 
-/// Maximum last-layer inputs, including the bias, for direction and attribution rounds. This gives 80,600 coordinates.
+/// Maximum last-layer inputs, including the bias, for direction and attribution rounds. At this width, the direction
+/// round's vector has 80,600 coordinates.
 pub(super) const MAX_WIDTH: usize = 400;
 
 /// Noise multiplier of the direction and attribution rounds relative to the fairness round. They sum over all records
@@ -17,8 +18,8 @@ pub(crate) const ATTRIBUTION_NOISE_FACTOR: f64 = 2.0;
 /// that a record adds to one coordinate.
 pub(crate) const PRIMARY_WEIGHT: f64 = 0.8;
 
-/// Weight of the remaining part: the record's gradient or count. The squares of both weights sum to 1, so a record's
-/// norm is at most 1 in both rounds.
+/// Weight of the remaining part: the record's gradient in the direction round, and its count in the attribution round.
+/// The squares of both weights sum to 1, so a record's norm is at most 1 in both rounds.
 pub(super) const SECONDARY_WEIGHT: f64 = 0.6;
 
 /// The ridge, which is added to the diagonal of the noisy Hessian, exceeds the noise matrix's expected largest
@@ -34,8 +35,8 @@ pub(super) const MAX_RIDGE_DOUBLINGS: u32 = 40;
 /// Score bound, as a multiple of the root mean square score. Few records exceed it.
 pub(super) const MAX_SCORE: f64 = 1.5;
 
-/// Score bound under gradient clipping, from version 8, as a multiple of the clipped residual of a record of typical
-/// norm. If the result is below [`MAX_SCORE`], scores have less noise.
+/// From manifest version 8, this factor times the clipped residual of a record of typical norm replaces [`MAX_SCORE`]
+/// if it is smaller. The tighter score bound reduces the noise in the scores.
 pub(super) const CLIPPED_SCORE_FACTOR: f64 = 2.0;
 
 /// Relative standard deviation of the first-order approximation error in a predicted change of the gap.

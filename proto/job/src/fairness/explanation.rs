@@ -5,11 +5,11 @@ use super::pair::{Pair, Remedy, Verdict};
 use crate::Wording;
 use crate::version::legacy;
 
-/// Needing more than this multiple of the records counts as infeasible.
+/// A conclusive verdict is reported as infeasible if it needs more than this multiple of the held-out records.
 const MAX_FEASIBLE_FACTOR: f64 = 1000.0;
 
 /// Returns the explanation as a sentence without a full stop. `name` maps a group's index to its name; `noise` is the
-/// job's noise multiplier.
+/// fairness round's noise multiplier.
 pub(super) fn explain_verdict(
     criterion: &Criterion<'_>,
     name: &dyn Fn(usize) -> String,

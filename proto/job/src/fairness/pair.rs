@@ -25,6 +25,7 @@ pub enum Verdict {
 pub(super) struct Pair {
     /// The group with the lower metric.
     pub(super) low: usize,
+    /// The group with the higher metric.
     pub(super) high: usize,
     pub(super) verdict: Verdict,
     /// The difference or ratio. The true value is at least 0, and a ratio is at most 1.
@@ -75,7 +76,7 @@ impl Pair {
             (_, true) => Verdict::Fail,
             _ => Verdict::Inconclusive,
         };
-        // The statistic that is zero at the bound: `high - low - difference`, or `ratio high - low`.
+        // The statistic that is zero at the bound: `high - low - difference`, or `ratio * high - low`.
         let (weight, allowed_difference) = match criterion.ratio {
             Some(ratio) => (ratio, 0.0),
             None => (1.0, criterion.difference.unwrap_or_default()),
@@ -174,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn each_verdict_of_a_difference_and_of_a_ratio() {
+    fn difference_and_ratio_criteria_give_the_expected_verdicts() {
         use Verdict::{Fail, Inconclusive, Pass};
         for (low, high, deviation, by_difference, by_ratio) in [
             (0.50, 0.52, 0.01, Pass, Pass),

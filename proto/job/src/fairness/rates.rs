@@ -102,6 +102,7 @@ impl Rate {
     /// positive.
     fn calibration(counts: &Counts, parameters: &RateParameters) -> Result<Self, TooFewRecords> {
         let records = counts.total();
+        // The record count is the sum of the confusion matrix's four noisy coordinates.
         require_above_noise(records, 4.0, parameters)?;
         let value = (counts.predicted - counts.with_label(Some(true))) / records;
         let [[true_negatives, false_positives], [false_negatives, true_positives]] =

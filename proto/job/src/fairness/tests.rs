@@ -3,7 +3,7 @@
 use super::*;
 use crate::operation::Operation;
 use crate::plan::Plan;
-use crate::plan::tests::{JOB, charged, job as of};
+use crate::plan::tests::{JOB, charged, job as job_from_toml};
 use crate::release::schedule::Schedule;
 use crate::spec::JobSpec;
 use crate::{Job, ModelState};
@@ -30,7 +30,7 @@ pub(crate) fn text(extra_toml: &str) -> String {
 }
 
 pub(crate) fn job(extra_toml: &str) -> Job {
-    of(&text(extra_toml))
+    job_from_toml(&text(extra_toml))
 }
 
 /// A fairness sum with the given true positive rates for 10,000 positive women and men each.
@@ -87,16 +87,16 @@ fn fairness_rounds_come_last_in_every_schedule() {
             (earlier_rounds - 1..earlier_rounds + 4).filter_map(|round| schedule.operation(round));
         let last: Vec<&str> = last.map(Operation::name).collect();
         assert_eq!(last, ["evaluation", "fairness", "direction", "attribution"]);
-        for (rounds, checks) in (earlier_rounds..).zip([0, 1, 2, 3, 3]) {
+        for (rounds, fairness_rounds) in (earlier_rounds..).zip([0, 1, 2, 3, 3]) {
             assert_eq!(
                 (schedule.training_rounds_in(rounds), schedule.fairness_rounds_in(rounds)),
-                (10, checks)
+                (10, fairness_rounds)
             );
             assert_eq!(schedule.evaluations_in(rounds), schedule.evaluations);
         }
     }
     // The state holds both evaluation and fairness sums, and `run` checks that they survive encoding.
-    let periodic = of(&periodic.replace("epsilon = 2.0", "noise_multiplier = 1.0"));
+    let periodic = job_from_toml(&periodic.replace("epsilon = 2.0", "noise_multiplier = 1.0"));
     let best = run(&periodic, &[fairness_sum(&periodic, [0.7, 0.7])]);
     let sums = (best.kept_sums.map(|sums| sums.len()), best.evaluations.map(|e| e.sums.len()));
     assert_eq!((best.completed, sums), (15, (Some(1), Some(3))));
@@ -107,6 +107,7 @@ fn fairness_rounds_come_last_in_every_schedule() {
 fn fairness_attempts_are_planned_and_the_gate_limit_is_hashed() {
     let job = job(ATTRIBUTION);
     let plan = job.plan();
+    // Returns the planned number of attempts and the noise multiplier of a kind of round.
     let noise = |kind: &str| {
         let planned = plan.privacy.as_ref().unwrap().release(kind).unwrap();
         (planned.count, planned.release.parameters.noise_multiplier)
@@ -115,7 +116,7 @@ fn fairness_attempts_are_planned_and_the_gate_limit_is_hashed() {
     assert_eq!(found, [(3, 9.73), (3, 19.46), (3, 19.46)]);
     assert!(plan.epsilon().unwrap().unwrap().epsilon <= 2.0);
     assert_eq!(charged(self::job("").plan(), "direction"), 0);
-    let other = of(&text(ATTRIBUTION).replace("difference = 0.1", "difference = 0.2"));
+    let other = job_from_toml(&text(ATTRIBUTION).replace("difference = 0.1", "difference = 0.2"));
     let hash = |job: &Job| job.plan().params_hash(job.plan().main()).unwrap();
     assert_ne!(hash(&job), hash(&other));
 }
@@ -143,16 +144,16 @@ fn a_job_that_passes_ends_early_and_one_that_fails_goes_on() {
     let next = |state: &ModelState| plan.next(state).map(|planned| planned.operation.name());
     let verdict = |state: &ModelState| job.fairness(state).unwrap().verdict;
     assert!(job.fairness(&run(&job, &[])).is_none());
-    for (found, expected_verdict, expected_next) in [
+    for (true_positive_rates, expected_verdict, expected_next) in [
         ([0.70, 0.72], Verdict::Pass, None),
         ([0.50, 0.80], Verdict::Fail, Some("direction")),
         ([0.65, 0.74], Verdict::Inconclusive, Some("direction")),
     ] {
-        let state = run(&job, &[fairness_sum(&job, found)]);
+        let state = run(&job, &[fairness_sum(&job, true_positive_rates)]);
         assert_eq!(
             (state.completed, verdict(&state), next(&state)),
             (13, expected_verdict, expected_next),
-            "{found:?}"
+            "{true_positive_rates:?}"
         );
         assert_eq!(plan.is_ended_by_fairness_verdict(&state), expected_next.is_none());
     }
@@ -202,7 +203,7 @@ fn state_with_inconsistent_fairness_sums_is_rejected() {
     let hash = |state: &ModelState| state.hash(&job.hash());
     assert_ne!(hash(&without_sums), hash(&good));
     // The state of a job without a fairness gate has no `kept_sums`, and one that has them is rejected.
-    let plain = of(JOB);
+    let plain = job_from_toml(JOB);
     let first = plain.initial_state();
     let with_unexpected_sums = ModelState { kept_sums: Some(Vec::new()), ..first.clone() };
     assert_eq!((first.kept_sums.as_ref(), first.encode().len()), (None, plain.state_bytes().0));

@@ -11,11 +11,10 @@ use crate::spec::{DataSpec, SpecError, require};
 /// Maximum number of time intervals.
 pub const MAX_INTERVALS: usize = 256;
 
-/// Proportional hazards (Cox 1972) for times to an event, in the piecewise-exponential form
-/// (Holford 1980; Friedman 1982): the baseline hazard is constant within each interval, and one
-/// record's loss is a Poisson loss that depends on that record alone. Its coefficients approximate
-/// those of Cox's partial likelihood, the better the finer the intervals. Needs
-/// `data.label.duration`. Tensors: `coefficients.weight` `[1, features]`, log hazard ratios;
+/// Proportional hazards (Cox 1972) for times to an event, in the piecewise-exponential form (Holford 1980; Friedman
+/// 1982): the baseline hazard is constant within each interval, and one record's loss is a Poisson loss that depends on
+/// that record alone. Its coefficients approximate those of Cox's partial likelihood, more closely with finer
+/// intervals. Needs `data.label.duration`. Tensors: `coefficients.weight` `[1, features]`, log hazard ratios;
 /// `baseline.log_hazard` `[intervals]`, log of the baseline's cumulative hazard over each interval.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

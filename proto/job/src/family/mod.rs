@@ -100,9 +100,9 @@ pub struct Memory {
 /// The format in which third-party software loads a released model.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Export<'a> {
-    /// The model is loaded by its tensor names only.
+    /// The model has no library-specific format; it is a set of named tensors.
     Tensors,
-    /// Hugging Face's transformers, with this `config.json`.
+    /// Hugging Face's transformers loads the model with this `config.json`.
     Transformers(Value),
     /// PEFT loads the model as these adapters.
     Adapters(AdapterExport<'a>),
@@ -191,8 +191,8 @@ pub trait Family {
         None
     }
 
-    /// Number of parameters from `inputs` features to `outputs` logits, computed without laying anything out; `None`
-    /// if it is beyond u64, or the sizes do not fit together.
+    /// Number of parameters from `inputs` features to `outputs` logits, computed without building the layout; `None` if
+    /// it overflows `u64` or the dimensions are inconsistent.
     fn parameters(&self, inputs: u64, outputs: u64) -> Option<u64>;
 
     /// Returns the tensor layout for `inputs` features and `outputs` logits. The dimensions must be validated.

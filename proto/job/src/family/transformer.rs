@@ -46,6 +46,7 @@ pub(super) fn microbatch_bytes(
             .map(u64::from);
     let logits = (3.0 * predicted_fraction * vocabulary as f64).ceil() as u64;
     let values = layers * (10 * width + 4 * hidden) + logits;
+    // The factor 2 covers the gradients, and each value takes 4 bytes.
     (2 * 4 * microbatch * context).saturating_mul(values)
 }
 

@@ -25,6 +25,7 @@ use crate::spec::JobSpec;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Direction {
     pub(super) gap: Gap,
+    /// The number of last-layer inputs, including the trailing 1.
     width: usize,
     /// Share of the records that is held out.
     holdout: f64,
@@ -75,9 +76,9 @@ impl Direction {
     /// Adds a record to the Hessian. `x` is the last layer's input without the 1, and `p` the predicted probability.
     /// Non-finite or wrongly sized inputs add nothing.
     ///
-    /// Every record, held out or not, goes through both this method and [`Self::add_held_out`] into one vector; with
+    /// Every record, held out or not, is added by both this method and [`Self::add_to_gradient`] into one vector; with
     /// held-out records alone, noise would dominate the gap's gradient. Together the two add at most 1 in L2 norm.
-    pub fn add_training(&self, label: bool, x: &[f32], p: f64, out: &mut [f64]) {
+    pub fn add_to_hessian(&self, label: bool, x: &[f32], p: f64, out: &mut [f64]) {
         let Some((inputs, curvature)) = self.inputs(x).zip(curvature(p)) else { return };
         // The sensitivity bound holds: the outer product has norm 1, and is scaled by `PRIMARY_WEIGHT` and a curvature
         // of at most 1. The label only determines whether it is added.
@@ -100,9 +101,10 @@ impl Direction {
         }
     }
 
-    /// Adds a record to the gap's gradient if its group and label are relevant: see [`Self::add_training`]. `groups`
-    /// has a byte for each column of groups, as in [`Cells::add`](super::Cells::add).
-    pub fn add_held_out(&self, groups: &[u8], label: bool, x: &[f32], p: f64, out: &mut [f64]) {
+    /// Adds a record to the gap's gradient if its group and label are those that the gap compares: see
+    /// [`Self::add_to_hessian`]. `groups` has a byte for each column of groups, as in
+    /// [`Cells::add`](super::Cells::add).
+    pub fn add_to_gradient(&self, groups: &[u8], label: bool, x: &[f32], p: f64, out: &mut [f64]) {
         let is_relevant = self.gap.label.is_none_or(|required_label| required_label == label);
         let Some(side) = self.gap.side(groups).filter(|_| is_relevant) else { return };
         let Some((inputs, curvature)) = self.inputs(x).zip(curvature(p)) else { return };
@@ -187,7 +189,7 @@ fn triangle_len(width: usize) -> usize {
     width * (width + 1) / 2
 }
 
-/// `4 p (1 - p)`, which is at most 1. The factor cancels out in the direction.
+/// `4 p (1 - p)`, which is at most 1. The factor 4 cancels out in the direction.
 fn curvature(p: f64) -> Option<f64> {
     (0.0..=1.0).contains(&p).then_some(4.0 * p * (1.0 - p))
 }

@@ -46,8 +46,8 @@ fn largest_norm(direction: &Direction) -> f64 {
         let x = [0, 1, 2].map(&mut input);
         let p = [0.0, 0.5, 1.0, f64::NAN, 0.3][i % 5];
         let mut sum = vec![0.0; triangle_len(4) + 4];
-        direction.add_training(i % 7 < 5, &x, p, &mut sum);
-        direction.add_held_out(&[(i % 4) as u8], i % 7 < 5, &x, p, &mut sum);
+        direction.add_to_hessian(i % 7 < 5, &x, p, &mut sum);
+        direction.add_to_gradient(&[(i % 4) as u8], i % 7 < 5, &x, p, &mut sum);
         let norm = sum.iter().map(|v| v * v).sum::<f64>().sqrt();
         assert!(!norm.is_nan(), "{x:?} {p}");
         largest = largest.max(norm);
@@ -63,16 +63,17 @@ fn clipped_record_adds_to_the_gap_gradient_but_not_the_hessian() {
     for (label, is_left_out) in [(false, true), (true, false)] {
         let (mut sum, mut unclipped) =
             (vec![0.0; triangle_len(4) + 4], vec![0.0; triangle_len(4) + 4]);
-        clipped.add_training(label, &x, p, &mut sum);
-        direction([40.0, 60.0]).add_training(label, &x, p, &mut unclipped);
+        clipped.add_to_hessian(label, &x, p, &mut sum);
+        direction([40.0, 60.0]).add_to_hessian(label, &x, p, &mut unclipped);
         assert!(unclipped.iter().any(|value| *value != 0.0));
         assert_eq!(sum.iter().all(|value| *value == 0.0), is_left_out, "{label}");
         assert!(is_left_out || sum == unclipped);
     }
     let mut sum = vec![0.0; triangle_len(4) + 4];
     let any_label = Direction { gap: Gap { label: None, ..clipped.gap }, ..clipped };
-    any_label.add_held_out(&[1], false, &x, p, &mut sum);
-    // 0.6 * 4 p (1 - p) / 2 in each input, for a group that is the smaller one.
+    any_label.add_to_gradient(&[1], false, &x, p, &mut sum);
+    // The record is in the smaller group, so each input is multiplied by `SECONDARY_WEIGHT * 4 p (1 - p)` and divided
+    // by the norm of the inputs, which is 2.
     let expected = [0.192, -0.192, 0.192, 0.192];
     let gradient = sum.iter().skip(triangle_len(4));
     assert!(
@@ -106,8 +107,8 @@ fn direction_matches_gaussian_elimination() {
     for i in 0..500 {
         let x = [0, 1, 2].map(|_| (uniform() * 4.0 - 1.0) as f32);
         let (p, group, label) = (uniform(), (i % 3) as u8, uniform() < 0.4);
-        direction.add_training(label, &x, p, &mut sum);
-        direction.add_held_out(&[group], label, &x, p, &mut sum);
+        direction.add_to_hessian(label, &x, p, &mut sum);
+        direction.add_to_gradient(&[group], label, &x, p, &mut sum);
         let x = [f64::from(x[0]), f64::from(x[1]), f64::from(x[2]), 1.0];
         let length = x.iter().map(|v| v * v).sum::<f64>().sqrt();
         let x = x.map(|v| v / length);
@@ -127,7 +128,7 @@ fn direction_matches_gaussian_elimination() {
     for (found, expected) in found.direction.iter().zip(&expected) {
         assert!((found / expected - 1.0).abs() < 1e-6, "{found} {expected}");
     }
-    // With noise, the same sum gives a weaker but still valid direction.
+    // With noise, the same sum gives a shorter but still valid direction.
     let noisy = direction.solve(&sum, 50.0).unwrap();
     let length = |influence: &Influence| influence.direction.iter().map(|v| v * v).sum::<f64>();
     assert!(length(&noisy) < length(&found) && noisy.max_score > 0.0);

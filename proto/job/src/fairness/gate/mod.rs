@@ -1,7 +1,7 @@
 //! The fairness gate: evaluates each criterion on the fairness round's sum and decides whether the model passes.
 //!
 //! Every party recomputes the verdict from the certified sum in its own state, so none has to trust another about
-//! whether the job continues. Only `+ - * / sqrt` are used.
+//! whether the job continues. Only `+ - * / sqrt` are used, so that the results are bit-identical at all parties.
 
 use serde::{Deserialize, Serialize};
 
@@ -78,7 +78,7 @@ pub(super) struct Criterion<'a> {
     pub(super) groups: &'a GroupSpec,
     /// Among the pairs with the worst verdict, the one that exceeds the bound most.
     pub(super) worst: Option<Pair>,
-    /// Groups that cannot be compared.
+    /// The index and record count of each group that has too few records to be compared.
     pub(super) small_groups: Vec<(usize, TooFewRecords)>,
 }
 
@@ -117,8 +117,8 @@ impl Gate {
         }
     }
 
-    /// Returns, for each criterion, the minimum number of relevant held-out records per group. No model passes if any
-    /// group has fewer.
+    /// Returns, for each criterion, the minimum number of held-out records per group, counting only those with the
+    /// label to which the metric is restricted, if any. No model passes if any group has fewer.
     pub fn min_records(&self) -> impl Iterator<Item = (&GateSpec, f64)> {
         let parameters = self.rate_parameters(z_score(1));
         let shortfall =

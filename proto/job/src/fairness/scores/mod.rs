@@ -51,12 +51,12 @@ pub struct AgencyPart {
     /// The agency.
     pub agency: String,
     /// Estimated change of the gap without the agency's records; negative if it would shrink. The 95 % interval holds
-    /// simultaneously for all agencies. It covers noise and approximation error, the latter except for ranking-only
-    /// results and a [`Version`](crate::Version) that ignores clipping. Absent if the agency's records are
-    /// indistinguishable from noise or it missed the round.
+    /// simultaneously for all agencies. It always covers noise. It also covers approximation error, unless
+    /// `is_ranked_only` is set or the manifest's [`Version`](crate::Version) ignores clipping. Absent if the agency's
+    /// records are indistinguishable from noise or it missed the round.
     pub change: Option<Interval>,
-    /// The share of positive labels among the agency's records in each of the two groups, with an interval of the same
-    /// kind.
+    /// The share of positive labels among the agency's records in each of the two groups, with a 95 % interval that
+    /// covers noise and holds simultaneously for all agencies.
     pub positives: [Option<Interval>; 2],
 }
 
@@ -101,8 +101,8 @@ impl Scores {
         (projection * clipped_residual).clamp(-influence.max_score, influence.max_score)
     }
 
-    /// Adds a record that the model was trained on, for the agency at this index in the roster: at most 1 in L2 norm.
-    /// For `groups` see [`Cells::add`](super::Cells::add), for the rest [`Self::score`].
+    /// Adds a record that the model was trained on, for the agency at this index in the roster. The added vector has an
+    /// L2 norm of at most 1. For `groups` see [`Cells::add`](super::Cells::add), for the rest [`Self::score`].
     pub fn add(
         &self,
         agency: usize,

@@ -123,8 +123,8 @@ fn check_attribution_against_retraining(clip_norm: f64) {
                 assert_eq!(direction.width(), 4);
                 for r in &table {
                     let p = predict(&model, &r.x);
-                    direction.add_training(r.label, &r.x, p, &mut sum);
-                    direction.add_held_out(&[r.sex, 0], r.label, &r.x, p, &mut sum);
+                    direction.add_to_hessian(r.label, &r.x, p, &mut sum);
+                    direction.add_to_gradient(&[r.sex, 0], r.label, &r.x, p, &mut sum);
                 }
             }
             "attribution" => {
@@ -161,7 +161,7 @@ fn check_attribution_against_retraining(clip_norm: f64) {
         let [men, women] = part.positives.map(|share| share.unwrap().value);
         assert!(men > 0.6 && (women < 0.3) == (part.agency == "c"), "{part:?}");
     }
-    // The per-record scores that a data steward sees add up to the same value.
+    // The per-record scores that a data steward sees add up to the change that is reported for the agency.
     let (scores, (mean, total_records)) =
         (Scores::from_job(&job, &state).unwrap(), job.mean_score(&state).unwrap());
     let agency_records = || trained_on().filter(|record| record.agency == 2);
@@ -184,7 +184,9 @@ fn interval_combines_noise_and_approximation_error() {
         counts: [200.0; COORDINATES_PER_AGENCY - 1],
     };
     let all = [sums_for(0, -30.0), sums_for(1, 10.0)];
-    // Noise of 0.01 * sqrt(0.5^2 + 0.5^2) / 0.5 * 4 / 0.8, and a tenth of the change.
+    // The noise has the standard deviation `max_score * noise_factor * sigma / PRIMARY_WEIGHT`, which is
+    // `0.01 * sqrt(2) * 4 / 0.8 = sqrt(0.005)`. In the second case, the approximation error is a tenth of the change of
+    // 0.4.
     for (relative_error, deviation) in
         [(0.0, 0.005_f64.sqrt()), (0.1, (0.005_f64 + 0.04 * 0.04).sqrt())]
     {

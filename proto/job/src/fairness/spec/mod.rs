@@ -150,7 +150,7 @@ impl GateSpec {
             return Some("needs either difference or ratio");
         };
         if self.metric == Metric::Calibration && self.ratio.is_some() {
-            return Some("may be negative and has no ratio: use difference");
+            return Some("this metric can be negative, so a ratio is meaningless: use difference");
         }
         (!(bound > 0.0 && bound < 1.0)).then_some("difference and ratio must be in (0, 1)")
     }

@@ -17,10 +17,10 @@ pub use shape::{CnnBlock, CnnShape, ImageShape};
 /// Default number of images per microbatch.
 const MICROBATCH: u32 = 64;
 
-/// A convolutional network over images whose pixels are the features, row by row, the channels
-/// of a pixel together. Blocks of a convolution (stride 1, no padding), ReLU and max-pooling, then
-/// one linear head (LeCun et al. 1998). Tensors are named and shaped as in PyTorch: `conv1.weight`
-/// `[filters, channels, kernel, kernel]`, `conv1.bias`, ..., `fc.weight`, `fc.bias`.
+/// A convolutional network over images whose pixels are the features, row by row, with the channels of a pixel
+/// adjacent. It has blocks of a convolution (stride 1, no padding), ReLU and max-pooling, then one linear head (LeCun
+/// et al. 1998). Tensors are named and shaped as in PyTorch: `conv1.weight` `[filters, channels, kernel, kernel]`,
+/// `conv1.bias`, ..., `fc.weight`, `fc.bias`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Cnn {
@@ -79,9 +79,9 @@ impl Family for Cnn {
         self.shape().ok()?.parameters(self.kernel, outputs)
     }
 
-    /// `convN.weight` `[filters, channels, kernel, kernel]` and `convN.bias` of each block, counted from 1,
-    /// then `fc.weight` `[outputs, values]` and `fc.bias`. The head reads channel by channel, each row by
-    /// row, as `torch.flatten` gives them. Initial values are PyTorch's: uniform within `1 / sqrt(fan_in)`.
+    /// The tensors are `convN.weight` `[filters, channels, kernel, kernel]` and `convN.bias` of each block, counted
+    /// from 1, then `fc.weight` `[outputs, values]` and `fc.bias`. The inputs of `fc` are ordered by channel, then row,
+    /// then column, as by `torch.flatten`. Initial values are PyTorch's: uniform within `1 / sqrt(fan_in)`.
     fn layout(&self, _: usize, outputs: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
         // Validation has already rejected inconsistent dimensions.

@@ -124,8 +124,8 @@ impl CnnShape {
     pub(super) fn parameters(&self, kernel: u32, outputs: u64) -> Option<u64> {
         let mut total = self.head_inputs.checked_add(1)?.checked_mul(outputs)?;
         for block in &self.blocks {
-            let filters = (block.patch_len(kernel) + 1).checked_mul(block.filters)?;
-            total = total.checked_add(filters)?;
+            let block_parameters = (block.patch_len(kernel) + 1).checked_mul(block.filters)?;
+            total = total.checked_add(block_parameters)?;
         }
         Some(total)
     }
@@ -198,6 +198,7 @@ mod tests {
         assert!(shape.check_memory(1, 1).is_ok());
         assert!(shape.bytes_per_image(1) > 4 * 300 * 300 * 4096);
         let digits = CnnShape::new(DIGIT, &[8, 16], 5, 2).unwrap();
+        // Per block: positions * (padded patch length + padded filters) + 6 * pooled positions * padded filters.
         let [first, second] = [576 * (32 + 16) + 6 * 144 * 16, 64 * (208 + 16) + 6 * 16 * 16];
         assert_eq!(digits.bytes_per_image(5), 4 * (first + second));
     }

@@ -96,7 +96,7 @@ impl Family for Decoder {
             errors.report("model.heads", problem);
         }
         let base_in_range = (100.0..=1e9).contains(&self.rotary_base);
-        errors.require(base_in_range, "model.rotary_base", "between 100 and 1e9");
+        errors.require(base_in_range, "model.rotary_base", "must be between 100 and 1e9");
         errors.into_result()
     }
 
@@ -123,8 +123,8 @@ impl Family for Decoder {
     /// Tensors are in forward order, named as in Hugging Face's Llama and StableLM. The output projection is tied to
     /// the embedding.
     ///
-    /// Projections into the residual stream are initialised smaller by `sqrt(2 layers)`, so that its scale stays
-    /// constant with depth (Radford et al. 2019, section 2.3).
+    /// Projections into the residual stream are initialised smaller by `sqrt(2 layers)`, so that the stream's scale
+    /// stays constant with depth (Radford et al. 2019, section 2.3).
     fn layout(&self, _: usize, vocabulary_size: usize) -> ParameterLayout {
         let (width, hidden, norm) = (self.width as usize, self.hidden as usize, self.norm);
         let mut layout = ParameterLayout::empty();
@@ -233,7 +233,7 @@ mod tests {
             assert!(names.contains(&"model.layers.1.mlp.gate_proj.weight"));
             assert!(names.contains(&"model.layers.0.self_attn.o_proj.weight"));
             assert_eq!(names.contains(&"model.norm.bias"), norm == NormKind::Layer);
-            assert!(!names.contains(&"lm_head.weight"), "tied");
+            assert!(!names.contains(&"lm_head.weight"), "the output projection must share the embedding's weights");
             let expected = 13 * 8 + 2 * (4 * 64 + 3 * 96 + 2 * norms * 8) + norms * 8;
             assert_eq!(layout.total(), expected);
             assert_eq!(model.parameters(17, 13), Some(expected as u64));

@@ -139,8 +139,8 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
 
 impl Encoder {
     /// Returns the bytes per text and thread in the pure Rust trainer. Each adapted block, plus one more, needs eleven
-    /// vectors of model width and three of feed-forward width per token. Each head also needs two values per token
-    /// pair, and its inputs and outputs.
+    /// vectors of model width and three of feed-forward width per token. Each attention head also needs two values per
+    /// token pair, and its inputs and outputs.
     pub fn bytes_per_text(&self, context: u32) -> u64 {
         let blocks =
             self.lora.as_ref().map_or(self.layers, |lora| lora.blocks(self.layers).len() as u32);
@@ -157,6 +157,7 @@ impl Encoder {
 }
 
 /// Estimates memory, including the frozen base model and the cached output of the blocks before the first adapter.
+/// `microbatch` is the size of one microbatch's activations, in bytes.
 pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &DataSpec) -> Memory {
     let adapted_weights = lora.targets.iter().map(|target| {
         let (_, inputs, outputs) = target.linear_layer(base.width as usize, base.hidden as usize);
@@ -211,8 +212,8 @@ mod tests {
         assert!(last.tensors()[0].name.contains("layer.1.attention.self.query"));
     }
 
-    /// The job chooses the number of heads, which the base model's file does not fix, so the estimate must depend on
-    /// it.
+    /// The job chooses the number of attention heads, which the base model's file does not fix, so the estimate must
+    /// depend on it.
     #[test]
     fn memory_grows_with_attention_heads_and_adapted_layers() {
         let tokenizer = TokenizerSpec::Bytes;
@@ -245,9 +246,10 @@ mod tests {
             base.memory(&data)
         };
         let (few, many) = (memory(12, &[LoraTarget::Up]), memory(256, &[LoraTarget::Up]));
+        // Each of 12 blocks has 244 more attention heads, each with two 4-byte values per pair of tokens.
         let attention_bytes = 12 * 244 * 2 * 512 * 512 * 4;
         assert!(many.microbatch.unwrap() - few.microbatch.unwrap() > attention_bytes);
-        // Each weight is stored twice (plain and transposed), at four bytes per value.
+        // The estimate's safety margin counts each adapted weight twice, at four bytes per value.
         let extra_bytes = memory(12, &[LoraTarget::Up, LoraTarget::Down]).frozen - few.frozen;
         assert_eq!(extra_bytes, 12 * 768 * 3072 * 2 * 4);
     }

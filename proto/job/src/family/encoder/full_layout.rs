@@ -116,7 +116,7 @@ mod tests {
             assert!(names.contains(&"bert.encoder.layer.1.attention.output.LayerNorm.weight"));
             assert_eq!(names.contains(&"cls.predictions.bias"), masking.is_some());
             assert_eq!(names.contains(&"classifier.weight"), masking.is_none());
-            assert!(!names.contains(&"cls.predictions.decoder.weight"), "tied");
+            assert!(!names.contains(&"cls.predictions.decoder.weight"), "the output projection must share the word embedding's weights");
             let values = layout.initial_parameters(1);
             for tensor in layout.tensors() {
                 let tensor_values = &values[tensor.offset..tensor.offset + tensor.len()];
@@ -124,6 +124,7 @@ mod tests {
                 let is_initialised_correctly = match tensor.name.as_str() {
                     name if name.ends_with("LayerNorm.weight") => all_equal(1.0),
                     name if name.ends_with("bias") => all_equal(0.0),
+                    // The bound is `1 / sqrt(fan_in)` for the smallest fan-in of 8, rounded up.
                     _ => !all_equal(0.0) && tensor_values.iter().all(|v| v.abs() <= 0.36),
                 };
                 assert!(is_initialised_correctly, "{}", tensor.name);

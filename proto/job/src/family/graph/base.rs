@@ -1,8 +1,8 @@
 //! Pretrained weights of a custom network, from a public file that every agency holds.
 //!
-//! A pretrained tensor is either frozen, or fine-tuned by training its difference from the file, which is never
-//! transmitted. A value is a network input or the output of a step. Values that depend only on the record and frozen
-//! tensors are the same in every round, so a node caches them per record.
+//! A pretrained tensor is either frozen, or fine-tuned by training its difference from the weights in the file. The
+//! file itself is never transmitted. A value is a network input or the output of a step. Values that depend only on the
+//! record and frozen tensors are the same in every round, so a node caches them per record.
 
 use std::collections::BTreeSet;
 
@@ -100,7 +100,8 @@ impl Graph {
         self.base.is_some() && matches!(trained[..], [Step::Linear(_)])
     }
 
-    /// Returns the constant values that the trained part reads, which are cached per record.
+    /// Returns the indices of the frozen values that the trained part reads, which are cached per record. `frozen_mask`
+    /// is the result of `frozen_values`.
     pub fn cached_values(&self, frozen_mask: &[bool]) -> Vec<usize> {
         let is_frozen = |value: usize| frozen_mask.get(value).copied().unwrap_or(false);
         let last = (self.inputs.len() + self.steps.len()).saturating_sub(1);
@@ -203,18 +204,18 @@ mod tests {
             change(&mut network);
             network.validate().unwrap_err().to_string()
         };
-        let base = |network: &mut Graph| network.base.take().unwrap();
+        let take_base = |network: &mut Graph| network.base.take().unwrap();
         assert!(
-            error_after(&|network| drop(base(network))).contains("there is no tensor \"body\"")
+            error_after(&|network| drop(take_base(network))).contains("there is no tensor \"body\"")
         );
         let unread = error_after(&|network| {
-            let mut changed = base(network);
+            let mut changed = take_base(network);
             changed.frozen.push(FrozenTensor { name: "x".into(), shape: vec![1], from: None });
             network.base = Some(changed);
         });
         assert!(unread.contains("no step reads it"), "{unread}");
         let duplicate = error_after(&|network| {
-            let mut changed = base(network);
+            let mut changed = take_base(network);
             changed.frozen[0].name = "head".into();
             network.base = Some(changed);
         });
@@ -224,7 +225,7 @@ mod tests {
         });
         assert!(path_traversal.contains("is not a valid file name"), "{path_traversal}");
         let unused_base = error_after(&|network| {
-            let mut changed = base(network);
+            let mut changed = take_base(network);
             changed.frozen.clear();
             network.tensors.push(GraphTensor {
                 name: "body".into(),
@@ -235,7 +236,7 @@ mod tests {
         });
         assert!(unused_base.contains("no tensor uses the base model"), "{unused_base}");
         let missing_base = error_after(&|network| {
-            base(network);
+            take_base(network);
             network.tensors[0].base = Some("x".into());
         });
         assert!(missing_base.contains("model.base"), "{missing_base}");

@@ -12,7 +12,7 @@ use tributary_ledger::canonical_json;
 enum StepDescription {
     /// A counted layer, with its singular and plural names.
     Counted(&'static str, &'static str),
-    /// A function without weights, listed once under its job file name.
+    /// A function without weights, listed once under the name that it has in job files.
     Function(String),
     /// A step that only rearranges values and is not listed.
     Omitted,
@@ -85,7 +85,7 @@ impl Graph {
                 "; it learns to reconstruct its inputs, and can repeat records that it was trained on"
             }
             // Warn the data steward here too: a regression network memorises records if its target column identifies
-            // them, or is also an input under another spelling.
+            // them, or if an input column contains the same information.
             Some(Target::Features) => {
                 "; it learns to predict numbers, and can repeat those of records that it was trained on"
             }
@@ -111,6 +111,7 @@ fn describe_step(step: &Step) -> StepDescription {
         Step::Embedding(_) => StepDescription::Counted("embedding", "embeddings"),
         Step::Norm(_) => StepDescription::Counted("norm", "norms"),
         Step::Linear(_) => StepDescription::Counted("linear map", "linear maps"),
+        // A "product of values" is a matrix product, and a "learned value" is a weight tensor used as an operand.
         Step::Matmul(_) => StepDescription::Counted("product of values", "products of values"),
         Step::Pool(_) => StepDescription::Counted("pooling", "poolings"),
         Step::Parameter(_) => StepDescription::Counted("learned value", "learned values"),

@@ -1,5 +1,5 @@
-//! Size limits for custom networks, and per-record memory and compute estimates, so that a job can be judged before it
-//! runs.
+//! Size limits for custom networks, and per-record memory and compute estimates, so that a job's resource use can be
+//! checked before it runs.
 //!
 //! The estimates are independent of hardware. Overflow saturates at `u64::MAX`.
 
@@ -136,8 +136,8 @@ impl CostEstimator<'_> {
                 // Adaptive windows cover the input and overlap by at most two elements per dimension.
                 let mut sides = self.value(*x)?.iter().zip(output).skip(2);
                 let planes = element_count(output.get(..2)?)?;
-                let read = sides.try_fold(planes, |total, (read, output)| {
-                    total.checked_mul(read.checked_add(output.checked_mul(2)?)?)
+                let read = sides.try_fold(planes, |total, (input, output)| {
+                    total.checked_mul(input.checked_add(output.checked_mul(2)?)?)
                 });
                 (0, read?)
             }
@@ -145,9 +145,9 @@ impl CostEstimator<'_> {
                 let ([.., width], [.., keys, _]) = (self.value(*q)?, self.value(*k)?) else {
                     return None;
                 };
-                let values = output.last()?;
-                let scores = size.checked_div(*values)?.checked_mul(*keys)?;
-                (scores, scores.checked_mul(width.checked_add(*values)?)?)
+                let value_width = output.last()?;
+                let scores = size.checked_div(*value_width)?.checked_mul(*keys)?;
+                (scores, scores.checked_mul(width.checked_add(*value_width)?)?)
             }
             Step::Recurrent(Recurrent { x, kind, input_weight, state_weight, .. }) => {
                 let weight = |name: &String| element_count(self.tensors.get(name.as_str())?);

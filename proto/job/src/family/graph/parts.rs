@@ -26,7 +26,7 @@ impl Graph {
         let mut errors = Mistakes::default();
         for (number, input) in self.inputs.iter().enumerate() {
             if let Some(problem) = input.problem() {
-                errors.report("model.inputs", format!("value {number}: {problem}"));
+                errors.report("model.inputs", format!("input {number}: {problem}"));
             }
         }
         let mut names = BTreeSet::new();

@@ -93,9 +93,9 @@ proptest! {
             *numbers[at] = json!(to);
         }
         let network: Graph = serde_json::from_value(json).unwrap();
-        let (valid, effort) = (network.validate().is_ok(), network.record_costs()[0]);
+        let (valid, cost) = (network.validate().is_ok(), network.record_costs()[0]);
         let Ok(shapes) = network.shapes() else {
-            prop_assert!(!valid && effort.activations == u64::MAX);
+            prop_assert!(!valid && cost.activations == u64::MAX);
             return Ok(());
         };
         for shape in &shapes {

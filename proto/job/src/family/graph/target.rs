@@ -56,7 +56,7 @@ impl Graph {
         let index_input = self.inputs.iter().position(|input| input.kind == InputKind::Index);
         let Some(number) = index_input else { return Ok(()) };
         let problem = format!(
-            "value {number} holds embedding indices, which cannot be a regression target: with `target = \"inputs\"` \
+            "input {number} holds embedding indices, which cannot be a regression target: with `target = \"inputs\"` \
              the input must read a feature of the kind \"category\""
         );
         Err(SpecError::new("model.inputs", problem))

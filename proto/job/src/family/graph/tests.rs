@@ -142,7 +142,7 @@ fn a_network_has_to_fit_the_data() {
         "input 0 indexes an embedding table of 8 rows and reads code0, which must be a feature";
     assert_message(TABLE, "max = 7 }", "max = 8 }", block);
     assert_message(TABLE, "count = 8 }", "count = 9 }", "its table has 8 rows, 9 are needed");
-    let count = "value 0: `count` must be the number of rows in its embedding table, 2 to 1048576";
+    let count = "input 0: `count` must be the number of rows in its embedding table, 2 to 1048576";
     assert_message(TABLE, ", count = 8 }", " }", count);
     let other = "`count` is for the kind \"index\": leave it out";
     assert_message(TABLE, "[1, 5] }", "[1, 5], count = 8 }", other);
@@ -330,27 +330,28 @@ fn network_size_limits_are_enforced() {
 #[test]
 fn memory_and_time_follow_from_the_steps() {
     let (job, digits) = sample(DIGITS);
-    let wide = 32 * 28 * 28;
-    let narrow = 64 * 14 * 14;
+    let first_conv_outputs = 32 * 28 * 28;
+    let second_conv_outputs = 64 * 14 * 14;
     // The unfolded windows that the convolutions keep for their gradients count half.
     let windows = (28 * 28 * 9 + 14 * 14 * 32 * 9) / 2;
-    let numbers = 784 + 3 * wide + 32 * 14 * 14 + 3 * narrow + 64 + 2 * 64 + 10 + windows;
+    let activation_count = 784 + 3 * first_conv_outputs + 32 * 14 * 14 + 3 * second_conv_outputs + 64 + 2 * 64 + 10 + windows;
     let pools = 32 * 14 * 14 * 4 + 64 * 16 * 16;
-    let multiply_adds = wide * 9 + narrow * 32 * 9 + 640 + pools;
+    let multiply_adds = first_conv_outputs * 9 + second_conv_outputs * 32 * 9 + 640 + pools;
     assert_eq!(
         digits.record_costs()[0],
-        RecordCost { activations: numbers, multiply_adds, operations: 11 }
+        RecordCost { activations: activation_count, multiply_adds, operations: 11 }
     );
     let memory = job.model.family().memory(&job.data).microbatch;
-    assert_eq!(memory, Some(4 * 4 * 32 * numbers));
+    // Each activation is estimated at four times its 4 bytes, and a microbatch has 32 records.
+    assert_eq!(memory, Some(4 * 4 * 32 * activation_count));
 
     let (_, text) = sample(TEXT);
     // The LSTM keeps four gate activations in addition to each hidden state.
-    let numbers = 20 + 20 * 8 + 5 * 20 * 16 + 16 + 16 + 1;
+    let activation_count = 20 + 20 * 8 + 5 * 20 * 16 + 16 + 16 + 1;
     let multiply_adds = 20 * 64 * (8 + 16) + 16;
     assert_eq!(
         text.record_costs()[0],
-        RecordCost { activations: numbers, multiply_adds, operations: 20 * 16 + 4 }
+        RecordCost { activations: activation_count, multiply_adds, operations: 20 * 16 + 4 }
     );
 
     let inputs = json!([{ "shape": [1, 2, 7, 4] }, { "shape": [1, 2, 9, 4] }]);
@@ -360,11 +361,11 @@ fn memory_and_time_follow_from_the_steps() {
     ]);
     let network = network(inputs, &[("w", &[2, 3, 2, 2])], steps);
     let scores = 2 * 7 * 9;
-    let numbers = 2 * 7 * 4 + 2 * 9 * 4 + scores + 2 * 7 * 4 + 3 * 8 * 5 + 7 * 4 * 12 / 2;
+    let activation_count = 2 * 7 * 4 + 2 * 9 * 4 + scores + 2 * 7 * 4 + 3 * 8 * 5 + 7 * 4 * 12 / 2;
     let multiply_adds = scores * 8 + 2 * 7 * 4 * 12;
     assert_eq!(
         network.record_costs()[0],
-        RecordCost { activations: numbers, multiply_adds, operations: 2 }
+        RecordCost { activations: activation_count, multiply_adds, operations: 2 }
     );
     let broken = Graph { steps: Vec::new(), ..network };
     assert_eq!(broken.record_costs()[0].multiply_adds, u64::MAX);

@@ -8,6 +8,7 @@ use super::{Scope, ShapeResult, checked_shape, element_count};
 
 pub(super) fn map(step: &Map, scope: &Scope<'_>) -> ShapeResult {
     check_finite("with", &step.with)?;
+    // The minimum and maximum number of constants that the function takes in `with`.
     let (min, max) = match step.f {
         Function::Clamp => (1, 2),
         Function::Pow => (1, 1),

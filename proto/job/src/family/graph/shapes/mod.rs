@@ -94,10 +94,10 @@ impl Graph {
 }
 
 impl ValueInfo {
-    /// Validates an input, which is value number `number`.
+    /// Validates the input with the index `number`. `tokens` is the vocabulary size.
     fn from_input(number: usize, input: &GraphInput, tokens: u64) -> Result<Self, SpecError> {
         let refuse = |problem: String| {
-            SpecError::new("model.inputs", format!("the shape of value {number}: {problem}"))
+            SpecError::new("model.inputs", format!("the shape of input {number}: {problem}"))
         };
         let shape = checked_shape(&input.shape).map_err(refuse)?;
         if shape.first() != Some(&1) {
@@ -172,8 +172,8 @@ impl<'a> Scope<'a> {
         }
     }
 
-    /// Returns the table rows that a step's output needs, if it holds embedding indices. Arithmetic on indices is
-    /// rejected: it is meaningless, and an out-of-range index would abort a whole microbatch.
+    /// If a step's output holds embedding indices, returns the number of rows that their embedding table must have.
+    /// Arithmetic on indices is rejected: it is meaningless, and an out-of-range index would abort a whole microbatch.
     fn output_embedding_rows(
         &self,
         step: &Step,
@@ -195,7 +195,7 @@ impl<'a> Scope<'a> {
             Step::Combine(Combine { f, number: Some(_), .. }) if f.compares() => Ok(None),
             Step::Cat(_) if operands.iter().any(|value| self.embedding_rows(*value).is_none()) => {
                 Err(format!(
-                    "value {first} holds embedding indices, and others do not: look it up by an \"embedding\" first"
+                    "value {first} holds embedding indices, and other operands do not: pass it through an \"embedding\" step first"
                 ))
             }
             Step::Reshape(_)
@@ -207,7 +207,7 @@ impl<'a> Scope<'a> {
             }
             _ => Err(format!(
                 "value {first} holds embedding indices, which can only be reshaped, sliced, joined, permuted and \
-                 expanded, or compared with a number: look it up by an \"embedding\" first"
+                 expanded, or compared with a number: pass it through an \"embedding\" step first"
             )),
         }
     }

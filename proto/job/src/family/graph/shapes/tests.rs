@@ -205,25 +205,25 @@ fn products_need_matrices_that_fit() {
         "[1, 3] and [1, 4] cannot be broadcast",
     );
 
-    let lstm = |kind: &str| {
+    let recurrent = |kind: &str| {
         json!({
             "op": "recurrent", "x": 0, "kind": kind, "input_weight": "i", "state_weight": "s",
             "input_bias": "b",
         })
     };
     let tensors: Tensors<'_> = &[("i", &[12, 5]), ("s", &[12, 3]), ("b", &[12])];
-    assert_shape(&[&[1, 9, 5]], tensors, lstm("lstm"), &[1, 9, 3]);
-    assert_rejected(&[&[1, 9, 5]], tensors, lstm("gru"), "is [12, 3]: needs [3 * width, width]");
+    assert_shape(&[&[1, 9, 5]], tensors, recurrent("lstm"), &[1, 9, 3]);
+    assert_rejected(&[&[1, 9, 5]], tensors, recurrent("gru"), "is [12, 3]: needs [3 * width, width]");
     assert_rejected(
         &[&[1, 9, 4]],
         tensors,
-        lstm("lstm"),
+        recurrent("lstm"),
         "`input_weight` is [12, 5], [12, 4] is needed",
     );
     assert_rejected(
         &[&[1, 9]],
         tensors,
-        lstm("lstm"),
+        recurrent("lstm"),
         "the input is [1, 9]: needs [n, time_steps, in]",
     );
 }
@@ -429,8 +429,8 @@ fn embedding_indices_allow_lookup_but_no_arithmetic() {
         { "op": "expand", "x": 6, "to": [1, 3, 2] },
         embedding(7),
     ]);
-    let rows = infer_shapes(joined.clone(), &[("w", &[9, 5])]).unwrap();
-    assert_eq!(rows.last().unwrap(), &[1, 3, 2, 5]);
+    let shapes = infer_shapes(joined.clone(), &[("w", &[9, 5])]).unwrap();
+    assert_eq!(shapes.last().unwrap(), &[1, 3, 2, 5]);
     let check_rejection = |steps: Json, expected: &str| {
         let problem = infer_shapes(steps, &[("w", &[8, 5])]).unwrap_err();
         assert!(problem.contains(expected), "{expected}\n{problem}");
@@ -461,23 +461,23 @@ fn embedding_indices_allow_lookup_but_no_arithmetic() {
 fn forward_references_and_unused_parts_are_rejected() {
     let x = json!([{ "shape": [1, 4] }]);
     let relu = |x: u32| json!({ "op": "map", "x": x, "f": "relu" });
-    let check_rejection = |steps: Json, tensors: Tensors<'_>| {
+    let shape_error = |steps: Json, tensors: Tensors<'_>| {
         let error = network(x.clone(), tensors, steps).shapes().unwrap_err();
         (error.field, error.problem)
     };
-    let (field, problem) = check_rejection(json!([relu(1)]), &[]);
+    let (field, problem) = shape_error(json!([relu(1)]), &[]);
     assert_eq!(field, "model.steps");
     assert_eq!(problem, "step 1 (map): reads value 1: steps can read only earlier values");
-    let (_, problem) = check_rejection(json!([relu(0), relu(0), relu(1)]), &[]);
+    let (_, problem) = shape_error(json!([relu(0), relu(0), relu(1)]), &[]);
     assert_eq!(problem, "step 2 (map): the output does not depend on it: leave it out");
-    let (_, problem) = check_rejection(json!([]), &[]);
+    let (_, problem) = shape_error(json!([]), &[]);
     assert!(problem.contains("there is no such step"), "{problem}");
-    let (field, problem) = check_rejection(json!([relu(0)]), &[("w", &[3])]);
+    let (field, problem) = shape_error(json!([relu(0)]), &[("w", &[3])]);
     assert_eq!((&*field, &*problem), ("model.tensors", "\"w\": no step reads it: leave it out"));
-    let (field, problem) = check_rejection(json!([relu(0)]), &[("w", &[3, 0])]);
+    let (field, problem) = shape_error(json!([relu(0)]), &[("w", &[3, 0])]);
     assert_eq!((&*field, &*problem), ("model.tensors", "\"w\": [3, 0] has a size of 0"));
     for (shape, expected) in [
-        (json!([4]), "value 0: [4] must begin with a batch dimension of 1"),
+        (json!([4]), "input 0: [4] must begin with a batch dimension of 1"),
         (json!([1, 0]), "has a size of 0"),
         (json!([1, u32::MAX, u32::MAX, 2]), "too many elements"),
         (json!([1, 1, 1, 1, 1, 1, 1, 1, 1]), "9 dimensions; the maximum is 8"),
@@ -488,6 +488,6 @@ fn forward_references_and_unused_parts_are_rejected() {
     }
     // Each step doubles the number of elements.
     let double = |x: u32| json!({ "op": "cat", "x": [x, x], "dim": 1 });
-    let (_, problem) = check_rejection((0..70).map(double).collect(), &[]);
+    let (_, problem) = shape_error((0..70).map(double).collect(), &[]);
     assert!(problem.contains("too many elements"), "{problem}");
 }

@@ -15,6 +15,7 @@ struct ConvAxis {
 
 pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
     let (x, weight) = (scope.shape(step.x)?, scope.tensor(&step.weight)?);
+    // The weight is `[out, in / groups, ..]`, or `[in, out / groups, ..]` for a transposed convolution.
     let [first, second, kernel @ ..] = weight else {
         return Err(format!("its weight is {weight:?}: needs [out, channels / groups, ..]"));
     };
