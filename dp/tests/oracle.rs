@@ -17,14 +17,15 @@ struct Row {
     mechanism: String,
     params: Value,
     delta: f64,
-    /// Epsilon at the default orders, which include fractional ones.
+    /// Epsilon at dp-accounting's default Renyi orders, which include fractional ones.
     rdp: Option<f64>,
     /// Epsilon at integer orders only.
     rdp_int: Option<f64>,
+    /// Epsilon from the privacy loss distribution.
     pld: Option<f64>,
 }
 
-/// The table; `None`, with a printed line, if it is absent.
+/// Reads the reference table. If the file is absent, prints a note and returns `None`.
 fn table() -> Option<Vec<Row>> {
     let path =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/reference/dp_reference.csv");
@@ -44,12 +45,13 @@ fn table() -> Option<Vec<Row>> {
     Some(rows.collect())
 }
 
-/// A number in a flat JSON object.
+/// Returns the numeric parameter `key`, and panics if it is missing.
 fn number(params: &Value, key: &str) -> f64 {
     params[key].as_f64().unwrap_or_else(|| panic!("no {key} in {params}"))
 }
 
-/// Sensitivity of a rounded vector: deterministic, or the smaller bound with probability 1 - beta.
+/// Returns the L2 sensitivity of a clipped vector after randomised rounding: the worst-case bound or, if it is smaller,
+/// the bound that holds with probability `1 - beta`.
 fn sensitivity(clip: f64, dimension: f64, beta: f64) -> f64 {
     let deterministic = clip + dimension.sqrt();
     if beta == 0.0 {
@@ -76,8 +78,8 @@ fn curve(mechanism: &str, p: &Value) -> Option<RdpCurve> {
             let tau = discrete_sum_tau(sigma, nodes as u16);
             &gaussian + &discrete_correction(tau, number(p, "dim") as usize)
         }
-        // These two mechanisms are not composed over the steps. In tree aggregation, a privacy unit affects one node
-        // per level. For zCDP, `rho = 1 / (2 z^2)`.
+        // These two mechanisms are not composed over the steps. In tree aggregation, a privacy unit affects one tree
+        // node per level. For zCDP, `rho = 1 / (2 z^2)`, where `z` is the noise multiplier.
         "tree_aggregation" => {
             let levels = (number(p, "steps") as u32).ilog2() + 1;
             return Some(subsampled_gaussian(1.0, number(p, "sigma")).unwrap().times(levels));
@@ -136,7 +138,8 @@ fn distributed_rows() {
     }
 }
 
-/// The mechanism whose privacy loss is estimated.
+/// Returns a row's mechanism and number of steps for `pld_epsilon`, or `None` if that function does not support the
+/// row.
 fn loss(mechanism: &str, p: &Value) -> Option<(LossMechanism, u32)> {
     let integer = |key| number(p, key) as u32;
     let steps = p["steps"].as_f64()? as u32;
@@ -168,10 +171,10 @@ fn loss(mechanism: &str, p: &Value) -> Option<(LossMechanism, u32)> {
     ))
 }
 
-/// Rows that this accountant does not offer, and why; every other row must be checked.
+/// The table's mechanisms that this accountant does not support, each with the reason. All other rows must be checked.
 const NOT_OFFERED: [(&str, &str); 3] = [
     ("sample_wor_gaussian", "no release has a sample of a fixed size"),
-    ("truncated_poisson_gaussian", "batches have a cap for memory that is no part of the sampling"),
+    ("truncated_poisson_gaussian", "the batch size limit bounds memory and is not part of sampling"),
     ("skellam", "no release has Skellam noise"),
 ];
 
@@ -203,19 +206,21 @@ fn every_row_is_accounted_for() {
     assert!(bounds >= 34 && estimates >= 30, "{bounds} bounds, {estimates} estimates");
 }
 
+/// Compares `value`, the epsilon from our Renyi bound, with the row's reference value.
 fn check_bound(row: &Row, value: f64) {
     let Row { id, mechanism, .. } = row;
     let expected = row.rdp_int.or(row.rdp);
     let Some(expected) = expected else { panic!("{id}: the table gives no bound to compare with") };
     let error = value / expected - 1.0;
     match mechanism.as_str() {
-        // Where the correction tau for summing discrete Gaussians is not negligible, the table takes the tighter
-        // conversion for a whole vector of Kairouz et al., which does not combine with sampling; ours is the larger
-        // bound, and such noise (sigma_local below 3) is refused by a release anyway.
+        // Where the correction tau for summing discrete Gaussians is not negligible, the table uses Kairouz et al.'s
+        // tighter bound for a whole vector, which cannot be combined with subsampling. Our epsilon is therefore larger.
+        // The privacy mechanism rejects so little noise (`sigma_local` below 3) anyway.
         "distributed_discrete_gaussian" if id == "D6" || id == "D7" => {
             assert!(error > 0.0, "{id}: {value} is below {expected}");
         }
-        // The table has only fractional orders. Integer orders give an equal or slightly larger epsilon.
+        // For this mechanism the table only has epsilon at the default orders, which include fractional ones. Integer
+        // orders give an equal or slightly larger epsilon.
         "tree_aggregation" => {
             assert!((0.0..0.01).contains(&error), "{id}: {value} against {expected}");
         }

@@ -6,7 +6,8 @@ use crate::{Table, Unit};
 /// one unit's effect on the rounding of the others within the plan's allowance for floating-point error.
 const GROUP_SIZE: usize = 4096;
 
-/// Makes the computed norm an upper bound: it exceeds the relative rounding error of a sum of 2^24 squares.
+/// The factor that makes the computed norm an upper bound. The margin of 1e-8 exceeds the relative rounding error of a
+/// sum of 2^24 squares.
 const NORM_MARGIN: f64 = 1.0 + 1e-8;
 
 /// Computes one privacy unit's contribution to a round.
@@ -30,9 +31,9 @@ pub enum Sensitivity {
 pub struct Contribution {
     values: Vec<f64>,
     dense_length: usize,
-    /// Indices that `add` has changed; one occurs again if its value has returned to 0 in between.
+    /// Indices that `add` has changed. An index is repeated if its value returned to 0 and was then changed again.
     touched: Vec<usize>,
-    /// The sparse entries behind the dense prefix, each once.
+    /// The sparse entries after the dense prefix, as (index, value). No index is repeated.
     sparse: Vec<(usize, f64)>,
     scratch: Vec<f64>,
 }
@@ -70,7 +71,8 @@ impl Contribution {
         }
     }
 
-    /// Adds the clipped contribution to `sum` and resets it to zeros. A contribution that is not finite adds nothing.
+    /// Adds the clipped contribution to `sum` and resets the contribution to zeros. A contribution that is not finite
+    /// adds nothing.
     fn move_into(&mut self, sum: &mut [f64], sensitivity: Sensitivity) {
         for index in self.touched.drain(..).filter(|index| *index >= self.dense_length) {
             if let Some(value) = self.values.get_mut(index).filter(|value| **value != 0.0) {
@@ -143,7 +145,8 @@ fn sum_squares(values: &[f64]) -> f64 {
 mod tests {
     use super::*;
 
-    /// Writes a row's first cell densely, and adds its second cell twice at index 0 and twice at index 3.
+    /// Adds a row's first cell at index 1 of the dense prefix. Adds its second cell twice at index 0, twice at index 3,
+    /// and once at an index that is out of range.
     struct UnboundedProgram;
 
     impl RoundProgram for UnboundedProgram {

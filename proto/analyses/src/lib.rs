@@ -1,7 +1,7 @@
 //! Statistical analyses that run as a fixed number of rounds of noisy sums.
 //!
-//! A [`Method`] defines what one unit (a record, or a person's records) adds to each round, given the sums of the
-//! earlier rounds. [`sum_units`] enforces the sensitivity, so a mistake in a method can spoil a result but not the
+//! A [`Method`] defines what one privacy unit (a record, or a person's records) adds to each round, given the sums of
+//! the earlier rounds. [`sum_units`] enforces the sensitivity, so a mistake in a method can spoil a result but not the
 //! privacy guarantee.
 //!
 //! Every party derives the same round from the same published sums, bit for bit. This crate therefore uses only

@@ -11,8 +11,7 @@ pub struct Context {
     pub variables: Vec<Variable>,
     /// The agencies' names, in the job's order.
     pub agencies: Vec<String>,
-    /// Maximum number of records in one unit if the unit is a person (`u32::MAX` for all of them), or `None` if it is a
-    /// record.
+    /// Maximum number of records used per person (`u32::MAX` for no limit), or `None` if the privacy unit is a record.
     pub records_per_person: Option<u32>,
     /// Whether the sums have no noise. Contributions are then not clipped, and may be as large as 2^40 in total.
     pub is_exact: bool,
@@ -21,7 +20,7 @@ pub struct Context {
 /// The size of an analysis. All rounds have the same length and the same privacy cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
-    /// The number of secure rounds.
+    /// The number of secure aggregation rounds.
     pub rounds: u32,
     /// The number of values in each round's vector.
     pub length: usize,
@@ -53,7 +52,7 @@ pub trait Method {
     fn shape(&self, context: &Context) -> Result<Shape, AnalysisError>;
 
     /// Derives the round that follows the published sums of `earlier` rounds. A dishonest agency can make those sums
-    /// arbitrary, so this must neither panic nor fail to end, whatever they are.
+    /// arbitrary, so this must terminate without a panic for any values.
     fn round<'a>(
         &'a self,
         context: &'a Context,

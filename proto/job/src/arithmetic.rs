@@ -1,4 +1,5 @@
-//! Elementary functions that give the same bits on every processor, for state that all parties compute alike.
+//! Elementary functions that give the same bits on every processor, for state that all parties must compute
+//! identically.
 
 /// The natural logarithm of a positive, finite number, using only `+ - * /`: range reduction by powers of two, then the
 /// series of `2 artanh((x - 1) / (x + 1))`.

@@ -1,7 +1,7 @@
 //! Non-generic JSON conversions for the large types.
 //!
-//! Derived serde code is instantiated in every calling crate and for every deserialiser, which costs a megabyte for a
-//! manifest. Other crates call these functions instead.
+//! Derived serde code is instantiated in every calling crate and for every deserialiser, which costs a megabyte of
+//! compiled code for a manifest. Other crates call these functions instead.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 use serde_json::Value;
@@ -17,7 +17,7 @@ pub fn parse_manifest(text: &str) -> serde_json::Result<Manifest> {
     serde_json::from_str(text)
 }
 
-/// Writes a manifest.
+/// Serialises a manifest.
 ///
 /// # Errors
 /// If it cannot be expressed in JSON.
@@ -25,7 +25,7 @@ pub fn manifest_to_value(manifest: &Manifest) -> serde_json::Result<Value> {
     serde_json::to_value(manifest)
 }
 
-/// Writes a job as compact text, with its fields in the order of their declaration.
+/// Serialises a job as compact JSON, with its fields in the order of their declaration.
 ///
 /// # Errors
 /// If it cannot be expressed in JSON.

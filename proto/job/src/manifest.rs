@@ -34,8 +34,8 @@ pub struct RosterEntry {
     pub agency: String,
     /// Ed25519 key that signs the agency's protocol messages, hex.
     pub signing_key: String,
-    /// The public record count that the agency declares for this dataset. It scales the average and is never the size
-    /// of a batch.
+    /// The public record count that the agency declares for this dataset. It is used to turn sums into averages. It is
+    /// never the actual size of a sampled batch.
     pub declared_records: u64,
 }
 
@@ -235,7 +235,8 @@ mod tests {
     use super::*;
     use crate::plan::tests::{JOB, job};
 
-    /// An aggregator's nonce is the job's name followed by digits. No name may make a real job look simulated.
+    /// An aggregator's nonce is the job's name followed by a hyphen and hex digits. No name may make a real job look
+    /// simulated.
     #[test]
     fn no_job_name_produces_a_simulated_nonce() {
         assert_eq!(hex::decode(SIMULATED_NONCE_PREFIX).unwrap(), b"simulation");

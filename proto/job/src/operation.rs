@@ -114,8 +114,8 @@ impl Operation {
         self == Self::Query
     }
 
-    /// Whether this is a fairness operation, which runs after the last evaluation. A default that allows all operations
-    /// does not include these.
+    /// Whether this is a fairness operation, which runs after the last evaluation. Fairness operations are excluded
+    /// from `allowed_by_default`.
     #[must_use]
     pub fn compares_groups(self) -> bool {
         self.properties().compares_groups

@@ -1,7 +1,7 @@
 //! Source statements and withdrawals. An agency signs a source statement when it accepts a job, so that a released
 //! model can list its datasets with their terms and approvals.
 //!
-//! A statement reveals whether the data changed between jobs and the kind of approval. It contains no hash of records
+//! A statement reveals the kind of approval, and whether the data changed between jobs. It contains no hash of records
 //! and no steward's name.
 
 use serde::{Deserialize, Serialize};
@@ -102,7 +102,7 @@ impl SourceStatement {
     /// The format version that this build writes.
     pub const VERSION: u32 = VERSION;
 
-    /// Canonical bytes and the agency's signature over their hash.
+    /// Returns the statement's canonical JSON and the agency's signature over its hash.
     ///
     /// # Errors
     /// If it cannot be written as JSON.

@@ -1,8 +1,8 @@
 //! Builds a privacy unit's contribution to a descriptive analysis, applying survey weights and averaging each person's
 //! records. A cell is one of the sums that the analysis releases.
 //!
-//! The vector is a block of cells; with a weight column, the same block again with squared weights, from which the
-//! sampling variance follows; and last the number of units without a usable record.
+//! The vector starts with a block of all cells. If there is a weight column, a second block repeats them with squared
+//! weights, from which the sampling variance is computed. The last element counts the units without a usable record.
 //!
 //! Each of a person's `m` usable records counts `1 / m`. The person's contribution is thus an average of vectors with a
 //! norm of at most 1. It equals the expectation of drawing one record of each person, so variances that assume
@@ -14,7 +14,7 @@ use crate::{AnalysisError, Context, Contribution, RoundProgram, Shape, Unit};
 /// The share of the squared norm that goes to the squared weights, which only confidence intervals need.
 const SQUARES_SHARE: f64 = 0.15;
 
-/// Exact sums are multiplied by this, so that rounding them for secure aggregation loses less.
+/// Exact sums are multiplied by this, so that rounding them for secure aggregation loses less precision.
 const EXACT_SCALE: f64 = 256.0;
 
 /// Maximum length of a vector.
@@ -34,7 +34,7 @@ pub struct Encoding {
 
 /// The cells that one record adds to.
 pub(super) trait RecordCells {
-    /// Whether the record has all that the analysis needs.
+    /// Whether the record has all the values that the analysis needs.
     fn is_usable(&self, row: &[f64]) -> bool;
 
     /// Calls `add` with the index and the amount of each cell of a usable record.
@@ -86,7 +86,7 @@ impl Encoding {
     }
 }
 
-/// The round of a descriptive analysis. It adds nothing if the settings were invalid.
+/// The round of a descriptive analysis. If the settings were invalid, the field is `None` and the round adds nothing.
 pub(super) struct Program<C>(pub(super) Option<(C, Encoding)>);
 
 impl<C: RecordCells> RoundProgram for Program<C> {

@@ -100,12 +100,12 @@ impl<'a> GroupReader<'a> {
 /// Returns the number of combinations of the factors' levels; 1 without factors.
 ///
 /// # Errors
-/// If a factor does not suit its column, or there are more than [`MAX_GROUPS`].
+/// If a factor does not suit its column, or there are more than [`MAX_GROUPS`] combinations.
 pub fn count_groups(factors: &[Factor], context: &Context) -> Result<usize, AnalysisError> {
     Ok(GroupReader::new(factors, context)?.count)
 }
 
-/// Returns " for each value of a and b", or nothing without factors.
+/// Returns " for each value of a and b", or an empty string without factors.
 pub(super) fn describe_groups(factors: &[Factor]) -> String {
     let names: Vec<&str> = factors.iter().map(|factor| factor.column.as_str()).collect();
     if names.is_empty() {

@@ -16,8 +16,9 @@ pub const MAX_CHARACTERISTICS: usize = 200;
 /// The number of cells of a [`Characteristic::Number`].
 pub const CELLS_PER_NUMBER: usize = 5;
 
-/// The sums of a Table 1. The block has one part for each group and, if there are factors, one more for the records
-/// whose group is missing or not listed. A part is the number of records, followed by each characteristic's cells.
+/// The sums of a Table 1. The block has one part for each group and, if there are grouping columns, one more for the
+/// records whose group is missing or not listed. A part is the number of records, followed by each characteristic's
+/// cells.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Summary {

@@ -35,7 +35,7 @@ pub struct Survival {
     /// The columns whose combinations each get a curve.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Factor>,
-    /// The intervals. A record with a later time is censored at the end of the last.
+    /// The intervals. A record whose time is beyond the last interval is censored at the end of that interval.
     pub intervals: Intervals,
     /// The column of survey weights.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,7 +53,7 @@ pub enum Intervals {
         /// The number of intervals.
         count: u32,
     },
-    /// The positive ends, ascending.
+    /// The end time of each interval. The times must be positive and ascending.
     Ends(Vec<f64>),
 }
 
@@ -61,7 +61,7 @@ impl Survival {
     /// Returns the ends of the intervals. Without noise, the first interval is the single time 0.
     ///
     /// # Errors
-    /// If the intervals are too many, or their ends are not positive and ascending.
+    /// If there are no intervals or too many, or their ends are not positive and ascending.
     pub fn interval_ends(&self, context: &Context) -> Result<Vec<f64>, AnalysisError> {
         let limit = if context.is_exact { MAX_EXACT_INTERVALS } else { MAX_NOISY_INTERVALS };
         let count = match &self.intervals {

@@ -5,7 +5,7 @@ use crate::{Method, Sensitivity, Table, Variable, sum_units};
 
 const NAN: f64 = f64::NAN;
 
-/// A row is a time, an event, an arm and a weight.
+/// Returns a context whose columns are the time, the event indicator, the trial arm and the survey weight.
 fn context() -> Context {
     let number = |name: &str, max| Variable {
         name: name.into(),
@@ -53,14 +53,16 @@ fn survival_counts_events_and_splits_censored_records() {
     let units: [&[f64]; 7] = [
         &[10.0, 1.0, 0.0, 1.0],
         &[12.5, 0.0, 0.0, 1.0],
-        // An event after the last interval is censored at its end.
+        // An event after the last interval is censored at the end of that interval.
         &[21.0, 1.0, 1.0, 1.0],
-        // A person with two usable records.
+        // A person with two usable records and one without a time.
         &[0.0, 1.0, 1.0, 1.0, 20.0, 1.0, 1.0, 1.0, NAN, 1.0, 1.0, 1.0],
+        // Three unusable records: a missing event indicator, an unlisted arm and a negative time.
         &[5.0, NAN, 0.0, 1.0],
         &[5.0, 1.0, 2.0, 1.0],
         &[-1.0, 1.0, 0.0, 1.0],
     ];
+    // Two arms with two intervals of three cells each, followed by the number of unusable units.
     let expected = [1.0, 0.0, 0.0, 0.0, 0.25, 0.75, 0.5, 0.0, 0.0, 0.5, 1.0, 0.0, 3.0];
     assert_eq!(sum(&survival(), &units), expected);
 }
@@ -80,26 +82,26 @@ fn no_unit_needs_clipping_and_the_worst_has_norm_one() {
         }
     }
     for method in methods {
-        let norm =
+        let squared_norm =
             |unit: &[f64]| sum(method, &[unit]).iter().map(|value| value * value).sum::<f64>();
         let complete =
             rows.iter().filter(|row| row[2] == 0.0 && row.iter().all(|cell| !cell.is_nan()));
         assert!(
-            complete.map(|row| norm(row)).fold(0.0, f64::max) > 1.0 - 1e-12,
+            complete.map(|row| squared_norm(row)).fold(0.0, f64::max) > 1.0 - 1e-12,
             "{}",
             method.title()
         );
         for row in &rows {
-            assert!(norm(row) < 1.0 + 1e-12 && norm(&row.repeat(9)) < 1.0 + 1e-12, "{row:?}");
+            assert!(squared_norm(row) < 1.0 + 1e-12 && squared_norm(&row.repeat(9)) < 1.0 + 1e-12, "{row:?}");
         }
-        assert!(norm(&rows.concat()) <= 1.0);
+        assert!(squared_norm(&rows.concat()) <= 1.0);
     }
 }
 
 #[test]
 fn invalid_settings_are_refused() {
     let with_intervals = |intervals| Survival { intervals, ..survival() };
-    let reversed = Characteristic::Number { column: "time".into(), min: 1.0, max: 1.0 };
+    let equal_bounds = Characteristic::Number { column: "time".into(), min: 1.0, max: 1.0 };
     let cases: [(&dyn Method, &str); 10] = [
         (&with_intervals(Intervals::Regular { width: 1.0, count: u32::MAX }), "choose 1 to 200"),
         (&with_intervals(Intervals::Regular { width: NAN, count: 1 }), "ascending"),
@@ -110,7 +112,7 @@ fn invalid_settings_are_refused() {
         (&Survival { groups: vec![factor("arm", &[]); 70], ..survival() }, "at most 6 columns"),
         (&Survival { groups: vec![factor("event", &[])], ..survival() }, "levels"),
         (&Summary { characteristics: Vec::new(), ..summary() }, "choose 1 to 200"),
-        (&Summary { characteristics: vec![reversed], ..summary() }, "lower bound"),
+        (&Summary { characteristics: vec![equal_bounds], ..summary() }, "lower bound"),
     ];
     for (method, expected) in cases {
         let error = method.shape(&context()).unwrap_err().0;

@@ -25,8 +25,8 @@ pub(super) struct Binning {
 }
 
 impl Binning {
-    /// Makes from one to `max_bins` (at least 3) bins. `rows` has the estimated rows in each cell, and `noise` is the expected
-    /// standard deviation of a count in a table of two columns.
+    /// Groups the grid's cells into 1 to `max_bins` bins; `max_bins` must be at least 3. `rows` has the estimated row
+    /// count in each cell, and `noise` is the expected standard deviation of a count in a table of two columns.
     pub(super) fn new(
         grid: &Grid,
         decimals: Option<u8>,
@@ -89,9 +89,9 @@ fn group_categories(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usiz
 
 /// Repeatedly merges the two neighbouring groups whose merger misplaces the fewest rows.
 ///
-/// If groups of a and b rows differ by a total variation distance D in the other columns, merging them misplaces 2 D ab
-/// / (a + b) rows. D is unknown. For a continuous quantity it grows with the share of rows that the groups span; for
-/// numeric codes it is large even between neighbours, and codes are recognised by their jagged histogram.
+/// If groups of a and b rows differ by a total variation distance D in the other columns, merging them misplaces
+/// `2 D a b / (a + b)` rows. D is unknown. For a continuous quantity it grows with the share of rows that the groups
+/// span; for numeric codes it is large even between neighbours, and codes are recognised by their jagged histogram.
 fn group_numbers(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usize>> {
     let total = rows.iter().sum::<f64>().max(f64::MIN_POSITIVE);
     let occupied: Vec<f64> = rows.iter().copied().filter(|rows| *rows > 0.0).collect();
@@ -107,6 +107,7 @@ fn group_numbers(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usize>>
         let distance = (base_distance + (a + b) / total).min(1.0);
         if a + b > 0.0 { 2.0 * distance * a * b / (a + b) } else { 0.0 }
     };
+    // Each group is (cell indices, row count).
     let mut groups: Vec<(Vec<usize>, f64)> =
         rows.iter().enumerate().map(|(cell, &rows)| (vec![cell], rows)).collect();
     loop {

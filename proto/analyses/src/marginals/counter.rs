@@ -14,7 +14,7 @@ const MAX_AXES: usize = 2 * MAX_COLUMNS + 1;
 /// their noise adds up over more cells.
 const WEIGHT_EXPONENT: f64 = 0.2;
 
-/// Published numbers are cut off here, so that no dishonest sum makes later arithmetic overflow.
+/// Published numbers are clamped to this magnitude, so that no dishonest sum makes later arithmetic overflow.
 const MAX_MAGNITUDE: f64 = 1e15;
 
 /// The standard deviation that exact counts are treated as having: a single row is significant, and a rounding error is not.
@@ -100,7 +100,7 @@ impl Counter {
         Self::new(context, axes, &tables)
     }
 
-    /// Returns the number of values that the tables take.
+    /// Returns the number of vector elements that the tables occupy.
     pub(super) fn length(&self) -> usize {
         self.blocks.iter().map(|block| block.cells).sum()
     }

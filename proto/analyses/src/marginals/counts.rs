@@ -28,17 +28,17 @@ pub struct BinnedColumn {
     pub bins: Vec<Vec<WeightedCell>>,
 }
 
-/// A part of a bin.
+/// One grid cell of a bin.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WeightedCell {
-    /// The values that it stands for.
+    /// The values that the cell represents.
     pub value: CellValue,
     /// Its positive weight within the bin.
     pub weight: f64,
 }
 
-/// The values that a cell stands for.
+/// The values that a grid cell represents.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CellValue {
@@ -46,7 +46,7 @@ pub enum CellValue {
     Missing,
     /// The category with this index.
     Category(usize),
-    /// The numbers from the first to the second, both included.
+    /// An inclusive range of numbers, as (low, high).
     Range(f64, f64),
 }
 

@@ -1,6 +1,7 @@
 //! The cells in which one column is counted: a public grid at first, then a finer one where the first found many rows.
 //!
-//! Edges are round decimal numbers, because real values and researchers' own groups gather at those.
+//! Edges are round decimal numbers, because real values cluster at round numbers, and researchers use them as group
+//! boundaries.
 
 use super::{CellValue, MarginalColumn};
 use crate::VariableKind;
@@ -74,6 +75,8 @@ impl Grid {
         let limit = self.cell_count() + MAX_ADDED_CELLS;
         match (edges.first(), edges.last()) {
             (Some(min), Some(max)) if is_whole => {
+                // There are at most `max - min + 1` integer edges. The edges `min`, `min + 1` and `max`, which may be
+                // fractional, and the cell for missing values add up to 4 more cells.
                 limit.min(((max - min) as usize).saturating_add(5))
             }
             _ => limit,
@@ -91,8 +94,8 @@ impl Grid {
         }
     }
 
-    /// Splits the cells that have many rows, but not below the numbers' decimal places. Returns the finer grid, and the
-    /// number of its cells in each cell of this grid.
+    /// Splits the cells that have many rows, but not into cells narrower than `10^-decimals`. Returns the finer grid,
+    /// and the number of its cells in each cell of this grid.
     pub(super) fn refine(
         &self,
         counts: &[f64],

@@ -1,7 +1,7 @@
 //! Estimates one column's distribution from the noisy counts of the first two rounds.
 //!
-//! Most cells of a wide grid are empty. Keeping their positive noise would invent outliers and missing values, so a cell
-//! keeps its count only if there is evidence for it.
+//! Most cells of a wide grid are empty. Keeping their positive noise would invent outliers and missing values, so a
+//! cell keeps its count only if it is statistically significant, alone or together with its neighbours.
 
 use super::CountTable;
 use super::grid::Grid;
@@ -68,7 +68,8 @@ impl Cell {
     }
 }
 
-/// Keeps the counts of runs of cells that are significant together, apart from the cells that are kept already.
+/// Keeps the counts of runs of cells whose sum is significant, by writing them to `totals`. Cells that are already kept
+/// are excluded from a run's sum.
 fn keep_significant_runs(cells: &[Cell], totals: &mut [f64]) {
     let mut is_kept: Vec<bool> = cells.iter().map(|cell| cell.is_significant()).collect();
     for length in WINDOWS.map(|length| length.min(cells.len()).max(1)) {
@@ -95,7 +96,7 @@ fn keep_significant_runs(cells: &[Cell], totals: &mut [f64]) {
     }
 }
 
-/// Returns the nearest non-negative counts with the given total (Duchi and others 2008, figure 1).
+/// Returns the nearest non-negative counts with the given total (Duchi et al. 2008, figure 1).
 fn project_onto_simplex(counts: &[f64], total: f64) -> Vec<f64> {
     let mut sorted = counts.to_vec();
     sorted.sort_by(|a, b| b.total_cmp(a));

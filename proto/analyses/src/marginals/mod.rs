@@ -2,13 +2,14 @@
 //!
 //! | round | counts | all parties then derive |
 //! |---|---|---|
-//! | 1 | each column on a public grid; decimal places; rows per person | finer cells where many rows are |
+//! | 1 | each column on a public grid; decimal places; rows per person | a grid that is finer in dense ranges |
 //! | 2 | each column on the finer grid | each column's bins |
 //! | 3 to 10 | all pairs of columns by their bins, repeatedly | with a target: the triples |
 //! | 8 to 10, with a target | the chosen triples instead | |
 //!
-//! All rounds cost the same, so a measurement gets a larger share of the budget by being repeated and averaged. The scheme
-//! follows "select, measure, generate" (McKenna, Miklau and Sheldon 2021), except that no party has exact counts to select by.
+//! All rounds have the same privacy cost, so a measurement gets a larger share of the budget by being repeated and
+//! averaged. The scheme follows "select, measure, generate" (McKenna, Miklau and Sheldon 2021), except that the
+//! selection uses noisy counts, because no party has the exact ones.
 
 mod binning;
 mod counter;
@@ -83,8 +84,8 @@ impl Marginals {
         Ok(Stages::new(self, context).decode(sums))
     }
 
-    /// Returns the typical standard deviation, in rows, of a count in a table of two columns (of the column, if there is
-    /// only one). `noise` is that of one round's sum.
+    /// Returns the typical standard deviation, in rows, of the noise in one count of a two-way table (or of the one-way
+    /// table, if only one column is measured). `noise` is the standard deviation of the noise in one round's sum.
     pub fn typical_noise(&self, context: &Context, noise: f64) -> f64 {
         Stages::new(self, context).pair_noise(noise)
     }

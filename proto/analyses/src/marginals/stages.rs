@@ -9,16 +9,16 @@ use super::triples::{self, MAX_TRIPLE_CELLS, TRIPLES_PER_COLUMN};
 use super::{CountTable, Counts, Marginals};
 use crate::{Context, PublishedSum, Shape, VariableKind};
 
-/// The rounds that count single columns.
+/// The number of rounds that count single columns.
 const SINGLE_ROUNDS: usize = 2;
 
-/// The later rounds, which count pairs and triples.
+/// The number of later rounds, which count pairs and triples.
 const JOINT_ROUNDS: usize = 8;
 
 /// The number of joint rounds that count triples if there is a target column.
 const TRIPLE_ROUNDS: usize = 3;
 
-/// Maximum number of bins of a column. Tables with many columns get fewer, so that all pairs fit into
+/// Maximum number of bins of a column. The limit is lowered if many columns are measured, so that all pairs fit into
 /// [`MAX_PAIR_CELLS`].
 const MAX_BINS: usize = 64;
 
@@ -45,6 +45,7 @@ pub(super) struct Stages<'a> {
 
 /// One column's refined grid, derived from the first round.
 struct Refinement {
+    /// The first round's counts, on the unrefined grid.
     counts: CountTable,
     decimals: Option<u8>,
     grid: Grid,
@@ -165,6 +166,7 @@ impl<'a> Stages<'a> {
         (bounded(noise) * rows_per_unit(self.context) * noise_factor).max(MIN_NOISE)
     }
 
+    /// Returns the maximum number of cells that each column's refined grid can have.
     fn cell_limits(&self) -> impl Iterator<Item = usize> {
         self.grids
             .iter()
@@ -204,7 +206,8 @@ impl<'a> Stages<'a> {
         matches!(self.grids[column], Grid::Ranges(_)) && !self.settings.columns[column].is_whole
     }
 
-    /// The tables are each column's cells, then decimal places where they are unknown, then the rows per person.
+    /// Returns the first round's program. Its tables count each column's grid cells, then decimal places where they are
+    /// unknown, then the rows per person.
     fn first_counter(&self) -> Counter {
         let cells = self
             .grids

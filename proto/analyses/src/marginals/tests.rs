@@ -1,9 +1,10 @@
-//! Tests of the rounds: sensitivity, what is recovered from noisy sums, and sums that a dishonest agency has made arbitrary.
+//! Tests of the rounds that measure marginals: sensitivity, what is recovered from noisy sums, and sums that a
+//! dishonest agency has made arbitrary.
 
 use super::*;
 use crate::{Sensitivity, Table, Variable, sum_units};
 
-/// Noise in one of ten rounds at an epsilon of about 1.
+/// The standard deviation of the noise in each of ten rounds, at a total epsilon of about 1.
 const NOISE: f64 = 16.0;
 
 /// A xorshift generator.
@@ -63,6 +64,7 @@ fn table(width: usize, units: usize, mut unit: impl FnMut(usize) -> Vec<f64>) ->
     table
 }
 
+/// Runs all rounds, adding Gaussian noise with the standard deviation `noise`, and returns the published sums.
 fn run(settings: &Marginals, context: &Context, table: &Table, noise: f64) -> Vec<PublishedSum> {
     let shape = settings.shape(context).unwrap();
     let sensitivity = if context.is_exact { Sensitivity::Unbounded } else { Sensitivity::One };
@@ -139,11 +141,12 @@ fn exact_sums_decode_to_the_true_counts() {
 }
 
 #[test]
-fn the_stated_noise_of_averaged_pairs_is_their_real_noise() {
+fn the_reported_noise_of_averaged_pair_counts_matches_the_observed_noise() {
     let (settings, context) = analysis(vec![category(20), category(20)], None);
     let rows = table(2, 8000, |row| vec![(row % 20) as f64, (row / 20 % 20) as f64]);
     let pair = measure(&settings, &context, &rows, NOISE).tables.pop().unwrap();
     assert_eq!(pair.counts.len(), 400);
+    // The counts are averaged over 8 rounds. The true count of each of the 400 cells is 20.
     assert!((pair.noise - NOISE / 8.0_f64.sqrt()).abs() < 1e-9);
     let spread =
         (pair.counts.iter().map(|count| (count - 20.0).powi(2)).sum::<f64>() / 400.0).sqrt();
@@ -151,7 +154,7 @@ fn the_stated_noise_of_averaged_pairs_is_their_real_noise() {
 }
 
 #[test]
-fn wide_bounds_bring_no_outliers_and_decimal_places_are_found() {
+fn wide_bounds_create_no_outliers_and_decimal_places_are_detected() {
     let kinds = vec![number(0.0, 1e7), number(-100.0, 100.0), number(1.0, 99.0), number(0.0, 1.0)];
     let (settings, context) = analysis(kinds, None);
     let mut random = Random(5);
@@ -172,7 +175,8 @@ fn wide_bounds_bring_no_outliers_and_decimal_places_are_found() {
     assert!((share(cost, below(150.0)) - 0.75).abs() < 0.03);
     assert_eq!(share(cost, below(10_000.0)), 1.0);
     assert!((share(temperature, |value| value == CellValue::Missing) - 0.1).abs() < 0.01);
-    // The first grid has cells of 2 degrees; only refinement resolves this.
+    // The first grid has cells of 2 degrees; only the refined grid resolves 36.55. The temperature is present in 90 %
+    // of the rows, and 18.4 % of its normal distribution is below that value.
     assert!((share(temperature, below(36.55)) - 0.9 * 0.184).abs() < 0.03);
     let codes: Vec<CellValue> = code.bins.iter().flatten().map(|cell| cell.value).collect();
     assert_eq!(codes, [1.0, 2.0, 99.0].map(|code| CellValue::Range(code, code)));

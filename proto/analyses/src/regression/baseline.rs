@@ -49,6 +49,7 @@ impl Baseline {
             bin.censored = if is_inside { bin.censored.max(0.0) } else { 0.0 };
         }
         let total: f64 = histogram.iter().map(|bin| bin.events).sum();
+        // Heuristic: the number of intervals is proportional to the square root of the signal-to-noise ratio.
         let count = (((total / noise).sqrt() / 3.5) as usize).clamp(3, MAX_INTERVALS);
         let mut at_risk: f64 = histogram.iter().map(|bin| bin.events + bin.censored).sum();
         let (mut widths, mut events, mut bins) = (vec![0.0], vec![0.0], Vec::new());

@@ -171,19 +171,19 @@ impl Design {
         }
     }
 
-    /// Whether the results have an intercept.
+    /// Whether the reported coefficients include an intercept.
     pub fn has_intercept(&self) -> bool {
         self.has_baseline && self.family != Family::Cox
     }
 
-    /// Returns the names of the results, the intercept first.
+    /// Returns the names of the reported coefficients, the intercept first.
     pub fn result_names(&self) -> Vec<String> {
         let intercept = self.has_intercept().then(|| INTERCEPT.to_owned());
         intercept.into_iter().chain(self.names.iter().cloned()).collect()
     }
 
     /// Returns the matrix that maps `size` fitted parameters (terms, then baseline) to coefficients in the columns'
-    /// original units. Rows beyond the results are zero.
+    /// original units. The rows are in the order of `result_names`, and any further rows are zero.
     pub fn to_original_units(&self, standardisation: &Standardisation, size: usize) -> Matrix {
         let (count, first) = (self.terms.len(), usize::from(self.has_intercept()));
         let mut map = Matrix::diagonal(size, 0.0);

@@ -23,7 +23,7 @@ pub struct Estimate {
     pub name: String,
     /// The estimated coefficient.
     pub value: f64,
-    /// Why the value and its covariances must not be shown.
+    /// Why the value and its covariances must not be shown, or `None` if they may be.
     pub withheld: Option<Withheld>,
 }
 
@@ -39,18 +39,18 @@ pub enum Withheld {
 /// Counts of the data that a model used. They are noisy unless the sums are exact.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Counts {
-    /// The privacy units with at least one usable row.
+    /// The number of privacy units with at least one usable row.
     pub units: f64,
     /// The number of usable rows. `None` if the sums are noisy and the privacy unit is a person.
     pub records: Option<f64>,
     /// The number of excluded rows. With noisy sums and person-level privacy, the number of persons without a usable
     /// row.
     pub left_out: f64,
-    /// The events of a Cox model, or the rarer outcome of a logistic model.
+    /// The number of events in a Cox model, or the count of the rarer outcome in a logistic model.
     pub events: Option<f64>,
 }
 
-/// The expected standard errors of one term, from assumptions about the data instead of the data.
+/// The expected standard errors of one term, forecast from assumptions without reading any data.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Precision {
     /// The term's name.

@@ -1,7 +1,7 @@
 //! Linear, logistic, Poisson and Cox regression with robust standard errors, from rounds of sums.
 //!
-//! [`Regression`] is the model that a job asks for. With noise it is fitted by `private`, and without noise by `exact`.
-//! Both derive each round by replaying the published sums, so that no party keeps any state.
+//! [`Regression`] is the model that a job asks for. With noise it is fitted by the module `private`, and without noise
+//! by `exact`. Both derive each round by replaying the published sums, so that no party keeps any state.
 
 mod baseline;
 mod design;
@@ -72,9 +72,9 @@ impl Regression {
         }
     }
 
-    /// Forecasts the standard errors for `rows` records and this noise in each round. It assumes independent inputs,
-    /// standard deviations of a sixth of each range, equally frequent levels, events in a fifth of the records, and counts
-    /// with a mean of 1.
+    /// Forecasts the standard errors for `rows` records and noise with the standard deviation `noise` in each round. It
+    /// assumes independent inputs, standard deviations of a sixth of each range, equally frequent levels, events in a
+    /// fifth of the records, and counts with a mean of 1.
     ///
     /// # Errors
     /// If the model does not suit the context.

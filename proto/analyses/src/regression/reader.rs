@@ -21,9 +21,10 @@ pub(super) struct Reader {
     operations: Vec<Transformation>,
     /// The number of values that the dataset card lists, for a categorical column; infinite otherwise.
     category_count: f64,
-    /// The value that stands for each level; empty for a number.
+    /// The numeric code of each level; empty for a numeric input.
     pub codes: Vec<f64>,
-    /// The public range of a number. It only scales the first round, so a value outside it does no harm.
+    /// The public range of a numeric input, as (minimum, maximum). It only scales the first round, so a value outside
+    /// it does no harm.
     pub range: (f64, f64),
 }
 

@@ -18,16 +18,16 @@ pub(super) const DISPERSION: usize = 0;
 pub(super) const LOSS: usize = 1;
 /// The index of the number of units whose contribution would overflow the sum. Only rounds without noise send it.
 pub(super) const OVERFLOW: usize = 2;
-/// The index of the score. The packed matrix comes after it.
+/// The index at which the score vector starts. The packed matrix follows the score.
 pub(super) const SCORE: usize = 3;
 
 /// The number of bins in the histogram of the scores' norms.
 pub(super) const NORM_BINS: usize = 21;
 
-/// A unit's squared Pearson residual counts up to this multiple of the current dispersion.
+/// A unit's squared Pearson residual is clipped to this multiple of the current dispersion.
 pub(super) const DISPERSION_CLIP: f64 = 9.0;
 
-/// Returns the number of values for `size` parameters.
+/// Returns the length of a round's vector for `size` parameters.
 pub(super) fn length(size: usize) -> usize {
     SCORE + size + triangle::length(size)
 }

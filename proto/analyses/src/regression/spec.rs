@@ -182,6 +182,8 @@ impl Quantity {
         // Binding strength of the outermost operator: 0 comparison, 1 sum, 2 product, 3 power, 4 none.
         let (mut text, mut strength) = (self.column.clone(), 4);
         for operation in &self.operations {
+            // Appends an operator and its right operand (`rest`). The text so far is parenthesised if its binding
+            // strength is below `needed`.
             let infix = |needed: u8, precedence: u8, rest: String| {
                 (
                     if strength < needed {

@@ -4,7 +4,7 @@ use super::*;
 use crate::distributions::Z_95;
 use crate::{Sensitivity, Variable, VariableKind, sum_units};
 
-/// The columns `y`, `x`, `z` and `t`.
+/// The outcome `y`, the inputs `x` and `z`, and `t`, which serves as the time, the exposure or the weight.
 type Row = [f64; 4];
 
 /// A linear congruential generator for reproducible test data.
@@ -103,7 +103,7 @@ fn fit_exactly(model: &Regression, rows: &[Row], rows_per_unit: u32) -> Result<F
     )
 }
 
-/// Draws rows in which `x` has the coefficient 0.5 (0.05 in the linear model), and `z` has none.
+/// Draws rows in which `x` has the coefficient 0.5 (0.05 in the linear model), and `z` has no effect.
 fn draw_rows(family: Family, count: usize, random: &mut Random) -> Vec<Row> {
     let row = |_| {
         let (x, z, chance) = (random.normal(), 1e6 + 1e-3 * random.normal(), random.uniform());
@@ -199,7 +199,7 @@ fn fit_errors_name_the_offending_terms() {
 #[test]
 fn private_standard_errors_match_the_empirical_spread() {
     let (mut random, context) = (Random(4), context(false, None));
-    let mut squares = 0.0;
+    let mut mean_squared_z = 0.0;
     for family in FAMILIES.repeat(10) {
         let (model, rows) = (model(family, &["x"]), draw_rows(family, 1500, &mut random));
         let fit = model
@@ -209,9 +209,9 @@ fn private_standard_errors_match_the_empirical_spread() {
             (fit.terms.len() - 1, if family == Family::Linear { 0.05 } else { 0.5 });
         let z_score = (fit.terms[slope].value - truth) / fit.covariance[(slope, slope)].sqrt();
         assert!(z_score.abs() < 2.0 * Z_95, "{family:?}: {fit:?}");
-        squares += z_score * z_score / 40.0;
+        mean_squared_z += z_score * z_score / 40.0;
     }
-    assert!((0.5..1.6).contains(&squares), "{squares}");
+    assert!((0.5..1.6).contains(&mean_squared_z), "{mean_squared_z}");
 }
 
 #[test]
@@ -254,15 +254,15 @@ fn arbitrary_sums_cause_no_panic() {
         let (model, context) = (model(family, &["x", "z"]), context(is_exact, None));
         let rows = table(&draw_rows(family, 30, &mut random), 1);
         let honest = publish(&model, &context, &rows, f64::from(!is_exact), &mut random);
-        for (first, scale) in
-            (0..7).flat_map(|first| [0.0, 1e3, 1e300, f64::NAN].map(|scale| (first, scale)))
+        for (corrupt_round, scale) in
+            (0..7).flat_map(|corrupt_round| [0.0, 1e3, 1e300, f64::NAN].map(|scale| (corrupt_round, scale)))
         {
             let mut sums = honest.clone();
-            sums[first]
+            sums[corrupt_round]
                 .values
                 .iter_mut()
                 .for_each(|value| *value = scale * (random.uniform() - 0.4));
-            sum_round(&model, &context, &sums[..=first], &rows);
+            sum_round(&model, &context, &sums[..=corrupt_round], &rows);
             let _ = model.fit(&context, &sums);
         }
     }
@@ -375,8 +375,8 @@ fn wide_bounds_alone_rarely_make_a_long_tail() {
     assert!(false_alarms <= 10, "{false_alarms} of 200");
 }
 
-/// Fits 7,000 rows with 3,500 events at `x = 0`, and 3,000 rows with `events` at `x = 1`.
-/// With a `bound`, `x` is a number from 0 to that bound; otherwise it is a category.
+/// Fits 7,000 rows with 3,500 events at `x = 0`, and 3,000 rows with the given number of `events` at `x = 1`. With a
+/// `bound`, `x` is a number from 0 to that bound; otherwise it is a category.
 fn fit_two_levels(family: Family, bound: Option<f64>, events: u32, noise: f64, seed: u64) -> Fit {
     let (mut model, mut context) = (model(family, &["x"]), context(false, None));
     if let Some(max) = bound {
@@ -417,5 +417,6 @@ fn a_level_without_events_is_withheld_however_small_the_noise() {
 #[test]
 fn private_fit_converges_for_a_very_strong_effect() {
     let term = &fit_two_levels(Family::Logistic, None, 3, 0.01, 0).terms[1];
+    // The odds are 3 : 2,997 at `x = 1` and 1 : 1 at `x = 0`, so the odds ratio is 1 / 999.
     assert!(term.withheld.is_none() && (term.value + libm::log(999.0)).abs() < 0.1, "{term:?}");
 }

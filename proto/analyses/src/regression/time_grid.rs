@@ -6,7 +6,8 @@ use crate::Contribution;
 /// The values per bin in a histogram: events, the sum of their positions within the bin, and censored records.
 pub(super) const VALUES_PER_BIN: usize = 3;
 
-/// An event adds its count and its position, which is within 1/2 of the bin's middle. With these factors its norm is at most 1.
+/// An event adds `EVENT_FACTOR` to the count, and `POSITION_FACTOR` times its offset from the bin's middle to the sum
+/// of positions. The offset is at most 1/2 in magnitude, so the event's contribution has a norm of at most 1.
 const EVENT_FACTOR: f64 = 0.8;
 const POSITION_FACTOR: f64 = 1.2;
 
@@ -68,7 +69,7 @@ impl TimeGrid {
         }
     }
 
-    /// Decodes a published histogram whose values have the standard deviation `noise`.
+    /// Decodes a published histogram whose values have noise with the standard deviation `noise`.
     pub fn decode(&self, values: &[f64], noise: f64) -> Vec<TimeBin> {
         let bins = values.as_chunks::<VALUES_PER_BIN>().0.iter().take(self.bin_count());
         bins.map(|[events, positions, censored]| {

@@ -1,14 +1,15 @@
 //! The running estimate of a recalibration: Newton steps on noisy sums, each damped as in a Kalman filter.
 //!
-//! Every coefficient has a variance. A step is weighted by that variance against the variance that noise gives the
-//! step, so exact sums give a full step and very noisy sums leave the model nearly unchanged. The code uses only
-//! `+ - * /` on f64 in a fixed order, so that all parties get bit-identical results.
+//! Every coefficient has a variance. A step is multiplied by the gain
+//! `variance / (variance + variance of the step's noise)`, so exact sums give a full step and very noisy sums leave the
+//! model nearly unchanged. The code uses only `+ - * /` on f64 in a fixed order, so that all parties get bit-identical
+//! results.
 
 use super::{DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, NUMBER_RANGE, Response, SLOPE_WEIGHT, Statistic};
 use crate::arithmetic::ln_ratio;
 
-/// Standard deviation of a shift before the first round, in logits. Trees learn their intercept with little bias, whereas
-/// a clipped network is often off by a factor of three.
+/// Standard deviation of a shift before the first round, in logits. Trees learn their intercept with little bias,
+/// whereas the odds from a network trained with clipped gradients are often off by a factor of three.
 const FOREST_SHIFT_PRIOR: f64 = 0.25;
 const NETWORK_SHIFT_PRIOR: f64 = 1.0;
 
@@ -41,7 +42,7 @@ pub(super) struct Fit {
     response: Response,
     scale: f64,
     scale_variance: f64,
-    /// Noisy sums of the labels, all positive; [`Response::coordinates`] of them.
+    /// The noisy label totals. There are [`Response::coordinates`] of them, and all are positive.
     totals: Vec<f64>,
     shifts: Vec<f64>,
     shift_variances: Vec<f64>,
@@ -91,7 +92,7 @@ impl Fit {
     }
 
     /// Updates the fit with one round's sums. `sums` has at least [`Response::coordinates`] values, each with noise of
-    /// this standard deviation.
+    /// standard deviation `noise`.
     pub(super) fn update(&mut self, statistic: Statistic, sums: &[f64], noise: f64) {
         match (statistic, sums) {
             (Statistic::Totals, _) => {
@@ -115,8 +116,9 @@ impl Fit {
         }
     }
 
-    /// For classes and rates the step is the logarithm of observed over predicted (iterative scaling: Darroch and Ratcliff
-    /// 1972), which stays accurate when predictions are several times too low.
+    /// Updates one output's shift. For classes and rates the step is the logarithm of the observed total divided by the
+    /// predicted total (iterative scaling: Darroch and Ratcliff 1972), which stays accurate when predictions are
+    /// several times too low.
     fn update_shift(&mut self, output: usize, residual: f64, noise: f64) {
         // `observed + residual` is the predicted total. Its floor keeps the ratio positive and at most 8 under noise.
         let scaling = |observed: f64, residual: f64| {
@@ -170,7 +172,7 @@ impl Fit {
     }
 }
 
-/// The part of a step to take, given the standard deviation of its noise. Updates the coefficient's variance.
+/// Returns the damped step, given the standard deviation of its noise. Updates the coefficient's variance.
 fn damp(step: f64, deviation: f64, variance: &mut f64) -> f64 {
     let total = *variance + deviation * deviation;
     let gain = if total > 0.0 { *variance / total } else { 1.0 };

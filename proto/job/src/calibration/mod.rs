@@ -5,8 +5,8 @@
 //! `scale * score + shift[output]`: Platt scaling (Platt 1999, "Probabilistic outputs for support vector machines"),
 //! and with several classes temperature scaling with a bias per class.
 //!
-//! A calibration round is a training round to the accountant, the budget ledger and the protocol: it has the same
-//! sampling rate, clip norm, vector length and noise. Only each record's contribution differs ([`Statistic`]). The
+//! The privacy accountant, the budget ledger and the protocol treat a calibration round as a training round: it has the
+//! same sampling rate, clip norm, vector length and noise. Only each record's contribution differs ([`Statistic`]). The
 //! parameters stay fixed until the last round folds the correction into the output layer, so a released model needs no
 //! extra step. An empty round is one whose attempt failed, so that it has no sum. This module does not access records.
 
@@ -100,7 +100,8 @@ impl Response {
         if let Self::Classes(classes) = self { classes } else { 1 }
     }
 
-    /// Coordinates that a calibration round uses at the start of the training vector. The others are zero.
+    /// Returns the number of coordinates that a calibration round uses at the start of the training vector. The others
+    /// are zero.
     #[must_use]
     pub fn coordinates(self) -> usize {
         self.outputs().max(2)
@@ -128,7 +129,8 @@ impl Calibration {
     }
 
     /// Returns the statistic for a training round (counted from 0) that starts from `state`; `None` for an ordinary
-    /// round. The other statistics need the label totals, so these are counted again after an empty round.
+    /// round. The other statistics need the label totals, so the totals are measured again if the round that should
+    /// have measured them was empty.
     #[must_use]
     pub fn statistic(&self, training_round: u32, state: &ModelState) -> Option<Statistic> {
         let scheduled = self.scheduled_statistic(training_round)?;
@@ -153,8 +155,9 @@ impl Calibration {
         self.fit(training_round, state).adjustment()
     }
 
-    /// Applies the sum of a calibration round. `sums` and `noise`, its standard deviation, are in units of the clip norm.
-    /// Between rounds the fit is kept in the optimiser's momentum buffer, which training no longer needs.
+    /// Applies the sum of a calibration round. `noise` is the standard deviation of the noise in `sums`. Both are in
+    /// units of the clip norm. Between rounds the fit is kept in the optimiser's momentum buffer, which training no
+    /// longer needs.
     pub(crate) fn apply(
         &self,
         training_round: u32,
@@ -177,7 +180,8 @@ impl Calibration {
         }
     }
 
-    /// Whether the momentum buffer holds a fit, whose first number is its positive scale.
+    /// Whether the label totals have been measured. The momentum buffer then stores a fit, whose first number is its
+    /// positive scale.
     fn has_totals(&self, training_round: u32, state: &ModelState) -> bool {
         training_round > self.first_round && state.momentum.first().is_some_and(|v| *v > 0.0)
     }

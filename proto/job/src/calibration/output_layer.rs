@@ -16,7 +16,7 @@ pub enum OutputLayer {
         /// Position of the biases.
         biases: Range<usize>,
     },
-    /// Proportional hazards. The baseline is no part of the score, so it is shifted and not scaled.
+    /// Proportional hazards. The baseline hazard is not part of the score, so it is shifted but not scaled.
     Hazards {
         /// Position of the log hazard ratios.
         coefficients: Range<usize>,

@@ -47,7 +47,7 @@ fn calibration_rounds_cost_what_training_rounds_cost() {
 }
 
 #[test]
-fn lanes_hold_the_totals_of_a_large_table() {
+fn label_totals_of_a_large_table_do_not_overflow_the_lanes() {
     let plan = Plan::expected(&tree_job(""), &[5_000_000; 5], false).unwrap();
     assert!(plan.main().release().unwrap().has_room_for(5e6));
 }
@@ -58,6 +58,7 @@ fn explicit_clip_norm_and_older_nodes_get_no_calibration_rounds() {
     assert_eq!(JobSpec::from_toml(&tuned).unwrap().training.calibration_rounds, 0);
     for text in [tree_job_toml(), network_job_toml("")] {
         let mut spec = JobSpec::from_toml(&text).unwrap();
+        // Manifest version 12 is the last one without calibration rounds.
         spec.limit_defaults_to(12);
         let spec = spec.with_resolved_defaults(&[1000; 5]);
         assert!(Version::known_for(&spec, &[1000; 5], false, 12) <= Version::TWELVE);
@@ -109,7 +110,7 @@ fn impossible_calibration_rounds_are_refused_with_the_reason() {
 }
 
 #[test]
-fn a_model_of_absurd_size_is_refused_before_it_is_laid_out() {
+fn a_huge_model_is_refused_before_its_parameter_layout_is_computed() {
     let job = include_str!("../../../../simulations/scenarios/public/inventory-job.toml");
     let mut file: toml::Table = toml::from_str(job).unwrap();
     file["model"]["layers"] = 4_000_000_000i64.into();

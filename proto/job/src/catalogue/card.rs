@@ -56,7 +56,7 @@ pub struct DatasetCard {
     pub contact: Contact,
     /// The terms of use.
     pub terms: Terms,
-    /// Column descriptions, keyed by the names that jobs use. Unlisted columns are not described.
+    /// Column descriptions, keyed by the names that jobs use. The dataset may have further columns that are not listed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub columns: BTreeMap<String, ColumnCard>,
     /// Registration details that the node fills in; not allowed in the card file.

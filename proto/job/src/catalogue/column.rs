@@ -82,7 +82,7 @@ pub struct CategoryCard {
 }
 
 impl ColumnCard {
-    /// Bounds or values in a few words; empty where there are none.
+    /// Returns a short description of the column's bounds or values, or an empty string if it has neither.
     pub fn describe_range(&self) -> String {
         if self.hidden {
             return "hidden".to_owned();

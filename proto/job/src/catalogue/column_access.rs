@@ -11,7 +11,7 @@ use super::{DatasetCard, Study};
 use crate::JobSpec;
 use crate::spec::{ColumnRead, numbered, printable};
 
-/// The columns of a job or a study that a dataset card does not list.
+/// The columns of a job or a study that a dataset card hides or does not list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct UnpublishedColumns {
     /// Columns that the card marks as hidden.
@@ -64,8 +64,8 @@ impl UnpublishedColumns {
 }
 
 impl Study {
-    /// The columns of a job that the study does not name, if it names any. `persons` is as in
-    /// [`UnpublishedColumns::from_job`].
+    /// Returns the columns that a job reads but the study does not name. A study that names no columns covers all of
+    /// them. `persons` is as in [`UnpublishedColumns::from_job`].
     #[must_use]
     pub fn uncovered_columns(&self, spec: &JobSpec, persons: Option<&str>) -> Vec<String> {
         if self.columns.is_empty() {

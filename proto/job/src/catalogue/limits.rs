@@ -39,7 +39,7 @@ pub struct Limits {
     pub min_colluders: u16,
     /// Minimum fraction of colluding agencies that a job must tolerate.
     pub min_corrupt_fraction: f64,
-    /// Maximum number of secure rounds of a job.
+    /// Maximum number of secure aggregation rounds of a job.
     pub max_rounds: u32,
     /// Maximum number of parameters of a model.
     pub max_parameters: u64,
@@ -246,13 +246,14 @@ impl Limits {
 }
 
 impl Budget {
-    /// Returns the accounting terms of a new account with this limit, or `None` if the limit is invalid.
+    /// Returns the accounting parameters of a new privacy budget with this epsilon and delta, or `None` if these are
+    /// invalid.
     #[must_use]
     pub fn terms(&self) -> Option<AccountTerms> {
         AccountTerms::new(self.epsilon, self.delta)
     }
 
-    /// The epsilon, at the budget's delta, of a single job that takes this share of it.
+    /// The epsilon, at the budget's delta, of a single job that uses this share of the budget.
     #[must_use]
     pub fn epsilon_of_share(&self, share: f64) -> Option<f64> {
         let terms = self.terms()?;

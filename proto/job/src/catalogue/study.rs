@@ -4,8 +4,8 @@
 //! A researcher writes it, and the aggregator adds the requester and date. Jobs and approvals refer to it by hash.
 //! [`super::fit`] checks it against a dataset's terms of use.
 //!
-//! A project reaches agencies in the same format, as one *charter* per dataset. Approving a charter joins the project
-//! with that dataset.
+//! A project reaches agencies in the same format, as one *charter* per dataset. By approving a charter, an agency joins
+//! the project with that dataset.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -111,23 +111,23 @@ impl Study {
         let study = study.map_err(|SettingsError { mistakes, .. }| {
             CardError::from_mistakes("study", mistakes)
         })?;
-        let mut found = Mistakes::default();
-        found.require(
+        let mut collected_mistakes = Mistakes::default();
+        collected_mistakes.require(
             is_default(&study.asked),
             "asked",
             "is filled in by the program: leave it out",
         );
-        found.require(!study.charter, "charter", "is reserved for the program: leave it out");
+        collected_mistakes.require(!study.charter, "charter", "is reserved for the program: leave it out");
         let study = Self { asked, ..study };
-        study.collect_mistakes(&mut found);
-        CardError::ensure_none("study", found)?;
+        study.collect_mistakes(&mut collected_mistakes);
+        CardError::ensure_none("study", collected_mistakes)?;
         Ok(study)
     }
 
     /// Returns the canonical JSON, which is hashed, signed, stored and sent.
     ///
     /// # Errors
-    /// If a number cannot be written.
+    /// If a number cannot be represented in JSON.
     pub fn to_canonical(&self) -> Result<String, CardError> {
         canonical_json(self)
             .map_err(|error| CardError::new("study", "the study", error.to_string()))
@@ -143,9 +143,9 @@ impl Study {
         if study.to_canonical()? != text {
             return Err(refuse("not in canonical form".to_owned()));
         }
-        let mut found = Mistakes::default();
-        study.collect_mistakes(&mut found);
-        CardError::ensure_none("study", found)?;
+        let mut mistakes = Mistakes::default();
+        study.collect_mistakes(&mut mistakes);
+        CardError::ensure_none("study", mistakes)?;
         Ok(study)
     }
 
@@ -172,51 +172,51 @@ impl Study {
             other => {
                 let disease = other.strip_prefix("disease:")?;
                 let number = disease.strip_prefix("MONDO:")?;
-                let digits = number.bytes().all(|byte| byte.is_ascii_digit());
-                ((1..=10).contains(&number.len()) && digits).then_some(Research::Disease(disease))
+                let is_all_digits = number.bytes().all(|byte| byte.is_ascii_digit());
+                ((1..=10).contains(&number.len()) && is_all_digits).then_some(Research::Disease(disease))
             }
         }
     }
 
-    fn collect_mistakes(&self, found: &mut Mistakes) {
-        check_required_line(found, "title", &self.title, MAX_TITLE_CHARS);
-        check_required_line(found, "purpose", &self.purpose, MAX_DESCRIPTION_CHARS);
-        found.check(check_name("dataset", &self.dataset));
+    fn collect_mistakes(&self, mistakes: &mut Mistakes) {
+        check_required_line(mistakes, "title", &self.title, MAX_TITLE_CHARS);
+        check_required_line(mistakes, "purpose", &self.purpose, MAX_DESCRIPTION_CHARS);
+        mistakes.check(check_name("dataset", &self.dataset));
         match &self.project {
-            Some(project) => _ = found.check(check_name("project", project)),
-            None => found.require(!self.charter, "project", "is required in a charter"),
+            Some(project) => _ = mistakes.check(check_name("project", project)),
+            None => mistakes.require(!self.charter, "project", "is required in a charter"),
         }
-        found.require(
+        mistakes.require(
             self.agencies.len() <= MAX_AGENCIES,
             "agencies",
             "at most 1000 agencies are allowed",
         );
         for agency in self.agencies.iter().take(MAX_AGENCIES) {
-            found.check(check_name("agencies", agency));
+            mistakes.check(check_name("agencies", agency));
         }
-        found.require(
+        mistakes.require(
             self.columns.len() <= MAX_COLUMNS,
             "columns",
             "at most 500 columns are allowed",
         );
         for column in self.columns.iter().take(MAX_COLUMNS) {
-            check_required_line(found, "columns", column, MAX_NAME_CHARS);
+            check_required_line(mistakes, "columns", column, MAX_NAME_CHARS);
         }
         let problem = "must be general, health, disease:MONDO:0005148 (with the number of the disease), ancestry or methods";
-        found.require(self.kind().is_some(), "research", problem);
-        found.check(check_line("ethics", &self.ethics, MAX_TITLE_CHARS));
-        found.require(
+        mistakes.require(self.kind().is_some(), "research", problem);
+        mistakes.check(check_line("ethics", &self.ethics, MAX_TITLE_CHARS));
+        mistakes.require(
             !self.operations.is_empty(),
             "operations",
             "must list at least one operation",
         );
         let is_valid = self.epsilon > 0.0 && self.epsilon <= MAX_EPSILON;
-        found.require(is_valid, "epsilon", "must be above 0 and at most 100");
-        found.require(is_iso_date(&self.until), "until", "must be a date, YYYY-MM-DD");
-        check_required_line(found, "asked.by", &self.asked.by, MAX_TITLE_CHARS);
-        found.require(is_iso_date(&self.asked.on), "asked.on", "must be a date, YYYY-MM-DD");
+        mistakes.require(is_valid, "epsilon", "must be above 0 and at most 100");
+        mistakes.require(is_iso_date(&self.until), "until", "must be a date, YYYY-MM-DD");
+        check_required_line(mistakes, "asked.by", &self.asked.by, MAX_TITLE_CHARS);
+        mistakes.require(is_iso_date(&self.asked.on), "asked.on", "must be a date, YYYY-MM-DD");
         // ISO dates sort lexicographically.
-        found.require(self.until >= self.asked.on, "until", "is in the past");
+        mistakes.require(self.until >= self.asked.on, "until", "is in the past");
     }
 }
 

@@ -57,18 +57,20 @@ fn card_round_trips_through_canonical_json_and_toml() {
     let delay = card.columns.get("dep_delay").unwrap();
     let bounds = NumberCard { min: -30.0, max: 180.0, unit: "min".into() };
     assert_eq!(delay.number, Some(bounds));
+    // Here `min` is the unit, minutes.
     assert_eq!(delay.describe_range(), "min, -30 to 180");
     assert_eq!(card.columns["origin"].describe_range(), "EWR, JFK, LGA");
     assert!(card.columns["tail_number"].hidden);
     let text = card.to_canonical().unwrap();
     assert_eq!(DatasetCard::from_canonical(&text).unwrap(), card);
-    // The card round-trips through TOML, and a change to any field makes it a different card.
+    // The card round-trips through TOML, and a new version number changes its hash.
     let reparsed = DatasetCard::from_toml(&card.to_toml().unwrap(), facts()).unwrap();
     assert_eq!(reparsed, card);
     let next_version =
         DatasetCard::from_toml(CARD, RegistrationFacts { version: 4, ..facts() }).unwrap();
     let digest = |card: &DatasetCard| card_digest(card.to_canonical().unwrap().as_bytes());
     assert_ne!(digest(&next_version), digest(&card));
+    // Domain separation: the same bytes have a different hash as a job manifest.
     assert_ne!(digest(&card), tributary_secagg::hash("tributary/job/v1", &[text.as_bytes()]));
 }
 

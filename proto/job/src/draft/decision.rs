@@ -52,7 +52,7 @@ pub struct Decision {
 }
 
 impl Decision {
-    /// A decision about a column, without an option and without a warning.
+    /// Creates a decision about a column, without an option and without a warning.
     pub fn new(topic: Topic, column: &str, text: impl AsRef<str>) -> Self {
         let (column, text) = (Some(column.to_owned()), printable(text.as_ref()));
         Self { topic, column, text, option: None, warning: false }
@@ -70,7 +70,7 @@ impl Decision {
         Self { warning, ..self }
     }
 
-    /// The line for a terminal. `quote` makes the option's value safe for a shell.
+    /// Formats the decision as one line for a terminal. `quote` makes the option's value safe for a shell.
     pub fn line(&self, quote: impl Fn(&str) -> String) -> String {
         let prefix = if self.warning { "warning: " } else { "" };
         let option = self.option.as_ref().and_then(|option| option.split_once(' '));
@@ -94,7 +94,7 @@ pub struct Question {
 pub type Ask<'a> = &'a mut dyn FnMut(&Question) -> Option<usize>;
 
 impl Question {
-    /// Asks, and returns the index of the answer.
+    /// Asks the question, and returns the index of the answer.
     ///
     /// # Errors
     /// If there is no answer. The message has the question and the options that answer it.

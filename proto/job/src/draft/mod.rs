@@ -22,8 +22,8 @@ pub use self::target::{Kind, Target};
 pub use self::tuning::{Texts, TuningDraft};
 use crate::spec::{BoundsFrom, FeatureSpec, JobSpec, SpecError, Transform};
 
-/// The tabular model families that a draft can use. `mlp` supports every label except time to event, and `cox` only
-/// that.
+/// The tabular model families that a draft can use. `mlp` supports every label except time to event, and `cox` supports
+/// only time to event.
 pub const FAMILIES: [&str; 3] = ["trees", "mlp", "cox"];
 
 /// The comment above `bounds_from = "table"` in a job that was drafted from a table.
@@ -100,7 +100,7 @@ pub struct Draft {
     pub delta: f64,
     /// The model family.
     pub family: String,
-    /// Records of all agencies together.
+    /// The total number of records at all agencies.
     pub records: u64,
 }
 
@@ -302,6 +302,7 @@ mod tests {
             panic!()
         };
         assert_eq!(positive, "yes \\ no");
+        // The draft omits some hyperparameters, so that they get derived defaults.
         assert!(job.open.any());
         assert_eq!(job.data.bounds_from, BoundsFrom::Table);
         let person = Draft { person: Some("who".into()), ..draft.clone() };

@@ -18,7 +18,8 @@ use super::triangle;
 use crate::linear_algebra::{Matrix, add_scaled, dot};
 use crate::{AnalysisError, PublishedSum, RoundProgram, Shape};
 
-/// Least squares is solved by one step; further ones only remove rounding errors.
+/// Maximum number of Newton rounds for a linear model. One step solves least squares; further steps only remove
+/// rounding errors.
 const MAX_LINEAR_STEPS: usize = 4;
 /// Maximum number of Newton rounds for the other model families.
 const MAX_STEPS: usize = 30;
@@ -26,7 +27,8 @@ const MAX_STEPS: usize = 30;
 /// The iteration ends when the squared length of a step, in standard errors, is below this.
 const TOLERANCE: f64 = 1e-8;
 
-/// A step changes the coefficient of an indicator by at most this much, since a rare level can overshoot by far.
+/// A step changes the coefficient of an indicator by at most this much, since the Newton step for a rare level can
+/// overshoot greatly.
 const MAX_INDICATOR_STEP: f64 = 4.0;
 
 /// Sums at one point, in whitened coordinates.
@@ -59,9 +61,9 @@ struct Iteration {
     steps: usize,
     /// Consecutive steps that have not become shorter although the likelihood has stopped growing.
     stalled_steps: usize,
-    /// The initial mean of the variance function, and the mean squared residual divided by it. Both scale the sums to
-    /// about 1 per row.
+    /// The initial mean of the variance function. This field and `dispersion` scale the sums to about 1 per row.
     variance: f64,
+    /// The mean squared residual divided by `variance`.
     dispersion: f64,
     has_converged: bool,
 }
@@ -243,6 +245,7 @@ impl Iteration {
     fn advance(&mut self, design: &Design, values: &[f64]) -> Result<(), AnalysisError> {
         let (evaluation, risk_sets) = self.evaluate(design, values);
         let records = self.records();
+        // Tolerate a small increase of the loss, which rounding errors can cause.
         let allowed_loss = self
             .accepted
             .as_ref()
@@ -264,12 +267,12 @@ impl Iteration {
         let root =
             information.cholesky(1e-7).or_else(|_| information.plus(1.0, &ridge).cholesky(0.0));
         let inverse_root = root.map_err(|_| self.failure(design))?.invert_lower();
-        let half_step = inverse_root.apply(&evaluation.score);
-        let whitened_step = inverse_root.transpose().apply(&half_step);
+        let normalised_score = inverse_root.apply(&evaluation.score);
+        let whitened_step = inverse_root.transpose().apply(&normalised_score);
         let step = self.point.whitening.transpose().apply(&whitened_step);
 
         // The Newton decrement is the squared length of the step in standard errors.
-        let mut decrement = dot(&half_step, &half_step);
+        let mut decrement = dot(&normalised_score, &normalised_score);
         if design.family != Family::Cox {
             self.dispersion *= (values[scores::DISPERSION] / records).max(1e-6);
             decrement /= if design.family == Family::Linear {
@@ -278,11 +281,11 @@ impl Iteration {
                 self.dispersion.max(1.0)
             };
         }
-        let previous =
+        let previous_squared_length =
             self.accepted.as_ref().map_or(f64::INFINITY, |best| dot(&best.step, &best.step));
         let is_stalled = design.family != Family::Linear
             && decrement < 1e-3
-            && dot(&step, &step) > (0.5 * previous).max(1e-10);
+            && dot(&step, &step) > (0.5 * previous_squared_length).max(1e-10);
         self.stalled_steps = if is_stalled { self.stalled_steps + 1 } else { 0 };
         // Repeated long steps that barely improve the likelihood indicate separation.
         if self.stalled_steps == 3 {
@@ -316,7 +319,7 @@ impl Iteration {
             changes.filter(|((term, _), _)| term.iter().all(|factor| factor.level.is_some()));
         let largest =
             indicators.map(|((_, step), factor)| (step * factor).abs()).fold(0.0, f64::max);
-        // Beside a numeric interaction, or without an intercept, an indicator's coefficient may rightly be large.
+        // In a model with interactions or without an intercept, an indicator's true coefficient may be large.
         let is_plain = design.has_baseline && design.terms.iter().all(|term| term.len() == 1);
         if is_plain && design.family != Family::Logistic {
             (MAX_INDICATOR_STEP / largest).min(1.0)

@@ -1,9 +1,9 @@
 //! Cox's partial likelihood with Efron's method for ties, on a fine grid of times.
 //!
-//! A record adds its risk `w exp(η)` (weight `w`, linear predictor `η`), and that times its whitened terms `z`, to the
-//! last bin in which it is at risk. The risk sets are the sums over the later bins. The information also needs each
-//! record's cumulative hazard, which depends on the same round's sums; the round uses a prediction from the round
-//! before, which becomes exact on convergence.
+//! A record adds its risk `w exp(η)` (weight `w`, linear predictor `η`), and the product of this risk and its whitened
+//! terms `z`, to the last bin in which it is at risk. A bin's risk set is the sum over that bin and all later bins. The
+//! information also needs each record's cumulative hazard, which depends on the same round's sums; the round uses a
+//! prediction from the round before, which becomes exact on convergence.
 
 use super::Evaluation;
 use crate::linear_algebra::{Matrix, add_scaled, dot};
@@ -80,7 +80,8 @@ impl RiskSet {
     }
 }
 
-/// Computes score, information and loss from a round that used the `predicted` risk sets. Also returns the true ones.
+/// Computes score, information and loss from a round that used the `predicted` risk sets. Also returns the risk sets
+/// that the round measured.
 pub(super) fn evaluate(
     values: &[f64],
     size: usize,
@@ -233,13 +234,13 @@ impl RoundProgram for RiskRound {
     fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
         let (design, size) = (&self.design, self.point.parameters.len());
         let dense_length = scores::length(size);
-        let mut bin_values = [0.0; crate::regression::MAX_EXACT_TERMS];
+        let mut whitened_buffer = [0.0; crate::regression::MAX_EXACT_TERMS];
         for row in unit.rows() {
             let (values, scratch) = out.dense(dense_length, design.inputs.len() + size);
             let (inputs, terms) = scratch.split_at_mut(design.inputs.len());
             let Some(observation) = design.read(row, unit.agency, inputs) else { continue };
             let Some((bin, exposure)) = self.locate(observation) else { continue };
-            let whitened = &mut bin_values[..size];
+            let whitened = &mut whitened_buffer[..size];
             design.encode(inputs, &self.point.standardisation, terms);
             self.whitening.apply(terms, whitened);
             let predictor = dot(terms, &self.point.parameters);

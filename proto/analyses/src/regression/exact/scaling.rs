@@ -1,4 +1,5 @@
-//! The first rounds without noise: the mean and standard deviation of every term, and a grid of times for Cox models.
+//! The first rounds of a regression without noise. They measure the mean and standard deviation of every term, and a
+//! grid of times for Cox models.
 //!
 //! Sums have a fixed resolution, and public bounds may be far wider than the data. Each round therefore standardises
 //! with the previous round's estimates, until every variance clearly exceeds the rounding error.
@@ -10,7 +11,7 @@ use crate::regression::spec::Family;
 use crate::regression::time_grid::{TimeBin, TimeGrid, VALUES_PER_BIN};
 use crate::{Contribution, RoundProgram, Unit};
 
-/// Each round narrows a scale by a factor of about 10^4 or more.
+/// Maximum number of scaling rounds. Each reduces a scale that is too wide by a factor of about 10^4 or more.
 pub(super) const MAX_SCALING_ROUNDS: usize = 5;
 
 /// An upper bound on the rounding error of a published sum.

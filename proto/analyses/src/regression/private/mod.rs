@@ -1,7 +1,7 @@
 //! Regression from noisy sums: noisy Newton steps with a sandwich covariance (Avella-Medina, Bradshaw and Loh 2023),
-//! repeated whitening (Biswas and others 2020) and a privately chosen clip norm (Amin and others 2019).
+//! repeated whitening (Biswas et al. 2020) and a privately chosen clip norm (Amin et al. 2019).
 //!
-//! All rounds cost the same, so the number of rounds in each phase is its share of the budget.
+//! All rounds have the same privacy cost, so the number of rounds in each phase determines its share of the budget.
 
 mod moments;
 mod newton;
@@ -31,7 +31,7 @@ const MEAT_ROUNDS: usize = 2;
 /// Strong effects need more full steps. Up to this many of the information rounds take them, and are not pooled.
 const MAX_EXTRA_STEPS: usize = 4;
 
-/// The matrix's default share of a pooled round's squared sensitivity.
+/// The default share of a pooled round's squared sensitivity that goes to its matrix (information or meat).
 const POOLED_MATRIX_SHARE: f64 = 0.35;
 
 /// The statistic that one round measures. `Moments` gives the inputs' means and variances, `Times` a Cox model's
@@ -43,7 +43,8 @@ enum Phase {
     /// A full Newton step, after which the whitening is renewed.
     Approach,
     Norms,
-    /// A shrinking step with frozen whitening and clip norms.
+    /// A damped step: the `k`-th pooled round takes `1 / k` of its Newton step. The whitening and the clip norms are
+    /// fixed.
     Pooled(MatrixKind),
 }
 
@@ -178,6 +179,7 @@ pub(super) fn fit(design: &Design, sums: &[PublishedSum]) -> Option<Fit> {
 /// Forecasts the standard errors for `units` records that follow [`Moments::assume`].
 pub(super) fn forecast(design: &Design, units: f64, noise: f64) -> Vec<Precision> {
     let moments = Moments::assume(design, units.max(1.0));
+    // For a Cox model, assume four time intervals with equally many events.
     let newton = Newton::start(
         design,
         &moments,

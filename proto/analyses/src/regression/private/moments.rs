@@ -1,4 +1,5 @@
-//! The first round with noise: the number of units and the moments of each input, from which the fit starts.
+//! The first round of a regression with noise. It measures the number of privacy units and the moments of each input,
+//! from which the fit starts.
 
 use crate::linear_algebra::Matrix;
 use crate::regression::design::{Design, Standardisation};
@@ -11,7 +12,8 @@ use crate::{Contribution, RoundProgram, Unit};
 const USABLE: usize = 0;
 const UNUSABLE: usize = 1;
 
-/// A positive quantity is measured twice: over its whole range, and over this share of it, in case the bound is generous.
+/// A positive quantity is measured twice: over its whole range, and over this share of it, in case its public bound is
+/// far above the actual values.
 const FINE_RANGE: f64 = 1.0 / 32.0;
 
 /// Cap on a person's row count when estimating the mean number of rows.
@@ -281,8 +283,9 @@ impl Moments {
         (numeric, categorical)
     }
 
-    /// Whether an input is a category, or a number with two codes such as 0 and 1. Only values at the two bounds give the
-    /// largest variance that the mean allows.
+    /// Whether an input is categorical, or is numeric with only two values such as 0 and 1. The latter is assumed if
+    /// its bounds differ by 1 and its variance is near the maximum for its mean, which is reached only if all values
+    /// are at the bounds.
     fn is_categorical(&self, design: &Design, input: usize) -> bool {
         let InputMoments::Number { mean, variance } = self.inputs[input] else { return true };
         let (low, high) = design.inputs[input].range;
@@ -305,6 +308,8 @@ impl Moments {
             second[(term, term)].max(1e-15 * means[term] * means[term]).max(1e-200).sqrt()
         };
         let factors: Vec<f64> = (0..terms.len()).map(|term| 1.0 / deviation(term)).collect();
+        // A cell is the set of rows in which all indicators of a term are 1. Each element of `parts` is a term's
+        // (indicator factors, other factors).
         let within_cells = |is_indicator: &dyn Fn(&Factor) -> bool| {
             let split = |term: &Vec<Factor>| term.iter().copied().partition(is_indicator);
             let parts: Vec<(Vec<Factor>, Vec<Factor>)> = terms.iter().map(split).collect();

@@ -19,16 +19,17 @@ const MAX_PREDICTOR_STEP: f64 = 1.5;
 /// A step that changes the linear predictor by more than this began too far from the estimate to be pooled.
 const MAX_POOLED_STEP: f64 = 0.3;
 
-/// The clip norm rises until the scores that it may remove amount to at most this many standard errors. These
-/// errors assume the default shares, and are up to 11 % smaller with a lower [`Newton::information_share`].
+/// The clip norm rises until the estimated bias from clipping is at most this many standard errors. These standard
+/// errors assume the default shares of the squared sensitivity, and are up to 11 % smaller with a lower
+/// [`Newton::information_share`].
 const MAX_CLIPPING_BIAS: f64 = 1.5;
 
 /// Where noise dominates the score, the information's share of a pooled round shrinks, but not below this share, and
 /// only while the noise of the pooled whitened information stays below [`MAX_INFORMATION_NOISE`].
 const MIN_INFORMATION_SHARE: f64 = 0.12;
 
-/// The accepted standard deviation of that noise if all information rounds are pooled. Except for rare levels, the
-/// whitened information is close to the identity matrix.
+/// The largest accepted standard deviation of the noise in the whitened information matrix, assuming that all
+/// information rounds are pooled. Except for rare levels, the whitened information is close to the identity matrix.
 const MAX_INFORMATION_NOISE: f64 = 0.025;
 
 /// The result reports a long tail if the tail raises the clip norm by more than this factor.
@@ -83,7 +84,7 @@ pub(super) struct Newton {
     /// The largest total weight of a unit's rows, where the mean row has the weight 1.
     max_weight: f64,
     pub clip_norm: f64,
-    /// A cautious estimate of the total by which the units' norms exceed the final clip norm.
+    /// A conservative estimate of the total by which the units' score norms exceed the final clip norm.
     pub clipped_excess: f64,
     pub has_long_tail: bool,
     /// The information's share of the squared sensitivity of a pooled round. The score gets the rest.
@@ -154,6 +155,8 @@ impl Newton {
             clipped_excess: 0.0,
             has_long_tail: false,
             information_share: POOLED_MATRIX_SHARE,
+            // Heuristic: at least twice the typical trace of a whitened unit, which is `size`, and more if there are
+            // many units relative to the noise.
             trace_clip: twice_size
                 .max((0.2 * twice_size.sqrt() * moments.units / information_noise).sqrt()),
         };
@@ -186,6 +189,7 @@ impl Newton {
             * (self.units * self.dispersion).sqrt();
         self.clip_norm = typical_norm.max(low_cost_norm);
         // The ridge keeps the records of a rare level below the clipping bounds of both the score and the trace.
+        // Its strength is the larger of the values that these two bounds require.
         let ratio = typical_norm / self.clip_norm;
         let strength = self.variance * (2.0 / self.trace_clip).max(ratio * ratio / size);
         let mut target = self.information.plus(strength, &self.ridge);
@@ -211,7 +215,8 @@ impl Newton {
         last += usize::from(bins.get(last + 1).is_some_and(|count| *count > 1.5 * noise));
         let end = self.clip_norm * scores::norm_bin_end(last);
         // An unbounded outcome can have a tail that is too thin to show in the histogram, and clipping it causes bias.
-        // It gets a wider margin as long as the noise stays near the sampling error.
+        // The clip norm then gets a wider margin above the last significant bin, as long as the noise stays near the
+        // sampling error.
         let wide_margin = match self.family {
             Family::Linear => 1.6,
             Family::Poisson => 1.45,
@@ -338,9 +343,9 @@ impl Newton {
 
     /// Returns a scale for each coefficient, where a row of `map` combines the parameters into one coefficient. The
     /// scale is the smallest change of the linear predictor, among the affected records, that changes the coefficient
-    /// by 1. It is about 1 for an indicator; for a numeric term it is the standard deviation given the other terms. The
-    /// Fisher information changes by the exponential of that change. The scales are 0 for least squares, whose
-    /// information is constant.
+    /// by 1. It is about 1 for an indicator; for a numeric term it is the standard deviation given the other terms.
+    /// When the linear predictor changes by `d`, the Fisher information changes by a factor of up to `exp(d)`. The
+    /// scales are 0 for least squares, whose information is constant.
     pub fn curvature_scales(&self, map: &Matrix) -> Vec<f64> {
         if self.family == Family::Linear {
             return vec![0.0; map.size()];

@@ -10,10 +10,11 @@ use crate::regression::design::Design;
 use crate::regression::fit::{Counts, Fit, Withheld};
 use crate::regression::scores::MatrixKind;
 
-/// A term is withheld if the noise in its information exceeds this share of it.
+/// A term is withheld if the noise in its Fisher information exceeds this fraction of that information.
 const MAX_RELATIVE_NOISE: f64 = 0.25;
 
-/// A term is withheld if the later half of the pooled rounds moves it by more than this many standard errors.
+/// A term is withheld if its estimate from the later half of the pooled rounds differs from the estimate from all of
+/// them by more than this many standard errors.
 const MAX_DRIFT: f64 = 4.5;
 
 /// A term is withheld if the final step changes its linear predictor by more than this. Under separation, every Newton
@@ -30,7 +31,8 @@ pub(super) fn estimate(
     let size = newton.point.parameters.len();
     let (information, information_noise) = pool_matrices(pooled, MatrixKind::Information, size);
     let (meat, meat_noise) = pool_matrices(pooled, MatrixKind::Meat, size);
-    // A direction without information ends at this floor, which must be low enough for its terms to be withheld.
+    // The eigenvalue of a direction without information is raised to this floor. The floor must be low enough that the
+    // terms in that direction are still withheld.
     let floor = (information_noise * (size as f64 / 2.0).sqrt().min(3.0)).max(1e-9);
     let information = information.map_eigenvalues(|value| value.max(floor));
     let inverse = information.map_eigenvalues(|value| 1.0 / value.max(floor));
@@ -84,9 +86,10 @@ pub(super) fn estimate(
         let relative_noise =
             inflation * information_noise * dot(row, row) / dot(row, unwhiten.row(index));
         let drift = (later_values[index] - term.value).abs() / error;
-        // A Newton step is wrong by about half its square, which must stay below half a standard error.
+        // The error of a Newton step is about half the step's square, which must stay below half a standard error.
         let final_step = scale * dot(unwhiten.row(index), &step).abs();
-        // After convergence, the step is also no longer than noise explains, or negligible.
+        // After convergence, the step must also be short enough to be explained by noise, or at most a tenth of a
+        // standard error.
         let has_converged = drift < MAX_DRIFT
             && final_step <= scale * (MAX_DRIFT * noise_error).max(0.1 * error)
             && final_step < MAX_FINAL_STEP

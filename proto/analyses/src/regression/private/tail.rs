@@ -37,13 +37,14 @@ impl Tail {
             bins[*bin] > VISIBLE_COUNT * noise && bins[bin - 1] > 2.0 * noise
         })?;
         let min_units = FITTED_UNITS + FITTED_UNITS_PER_NOISE * noise;
-        // The fit stops at a peak, such as that of the units with a rare event, because a tail only falls.
+        // The fitted range is extended to smaller norms until it has enough units or reaches a peak, such as that of
+        // the units with a rare event, because a tail only falls.
         let is_first = |bin: &usize| {
             bins[*bin..=last].iter().sum::<f64>() >= min_units
                 || bins[bin - 1] < bins[*bin] - VISIBLE_COUNT * noise
         };
         let fit_from = |first: usize| {
-            // The indices run from 0.55 to 11.95, which avoids the poles of `excess` at 1 and 2.
+            // The candidate Pareto indices run from 0.55 to 11.95, which avoids the poles of `excess` at 1 and 2.
             let candidates = (5..120).map(|step| {
                 let index = (f64::from(step) + 0.5) / 10.0;
                 let (units, misfit) = fit_units(&bins[first..], noise, index);
@@ -62,8 +63,8 @@ impl Tail {
         Some(tail)
     }
 
-    /// Returns a cautious estimate of the total by which the norms exceed `clip_norm`. The summed score loses this much
-    /// if all the clipped scores point the same way.
+    /// Returns a conservative estimate of the total by which the norms exceed `clip_norm`. The summed score loses this
+    /// much if all the clipped scores point the same way.
     ///
     /// The total is a compound Poisson sum. The estimate is near its mean if many units exceed the clip norm slightly,
     /// and near [`EXCESS_DEVIATIONS`] times its standard deviation if a few units may exceed it by far.
@@ -89,15 +90,15 @@ impl Tail {
 /// Returns the number of units in a tail with this index, by weighted least squares, and the chi-square of that fit.
 fn fit_units(bins: &[f64], noise: f64, index: f64) -> (f64, f64) {
     let ratio = libm::pow(norm_bin_end(0) / norm_bin_end(1), index);
-    let (mut share, mut shares, mut products, mut counts) = (1.0 - ratio, 0.0, 0.0, 0.0);
+    let (mut share, mut squared_shares, mut products, mut squared_counts) = (1.0 - ratio, 0.0, 0.0, 0.0);
     for count in bins {
         let weight = 1.0 / (noise * noise + count.max(1.0));
-        shares += weight * share * share;
+        squared_shares += weight * share * share;
         products += weight * share * count;
-        counts += weight * count * count;
+        squared_counts += weight * count * count;
         share *= ratio;
     }
-    (products / shares, counts - products * products / shares)
+    (products / squared_shares, squared_counts - products * products / squared_shares)
 }
 
 #[cfg(test)]

@@ -15,9 +15,10 @@ use super::{Research, Study};
 pub enum Fit {
     /// The terms permit the study.
     Fits,
-    /// These terms need human review, one per line: `IRB: with an ethics committee's approval`.
+    /// These terms need human review. Each is a code with its description, as in
+    /// `IRB: with an ethics committee's approval`.
     NeedsReview(Vec<String>),
-    /// These terms exclude the study, one per line.
+    /// These terms exclude the study. Each is a code with its description.
     Excluded(Vec<String>),
 }
 

@@ -1,4 +1,4 @@
-//! Tests every Data Use Ontology code against every relevant study purpose. The outcome `person` means that human
+//! Tests every Data Use Ontology code against every relevant study purpose. The outcome `review` means that human
 //! review is needed.
 
 use super::super::StudyRequester;
@@ -32,8 +32,8 @@ fn terms(permission: &str, modifiers: &[&str]) -> Terms {
 fn outcome_label(fit: &Fit) -> &'static str {
     match fit {
         Fit::Fits => "fits",
-        Fit::NeedsReview(_) => "person",
-        Fit::Excluded(_) => "no",
+        Fit::NeedsReview(_) => "review",
+        Fit::Excluded(_) => "excluded",
     }
 }
 
@@ -43,9 +43,9 @@ fn each_permission_is_checked_against_each_research_kind() {
     for (permission, expected) in [
         ("NRES", ["fits"; 6]),
         ("GRU", ["fits"; 6]),
-        ("HMB", ["no", "fits", "fits", "fits", "no", "person"]),
-        ("DS:MONDO:1", ["no", "no", "fits", "person", "no", "person"]),
-        ("POA", ["no", "no", "no", "no", "fits", "person"]),
+        ("HMB", ["excluded", "fits", "fits", "fits", "excluded", "review"]),
+        ("DS:MONDO:1", ["excluded", "excluded", "fits", "review", "excluded", "review"]),
+        ("POA", ["excluded", "excluded", "excluded", "excluded", "fits", "review"]),
     ] {
         let found = kinds.map(|kind| outcome_label(&fit(&terms(permission, &[]), &study(kind))));
         assert_eq!(found, expected, "{permission}");
@@ -58,20 +58,20 @@ fn each_modifier_is_checked_against_its_study_field() {
     let approved = Study { ethics: "IRB 2026-114".into(), ..study("general") };
     for (code, study, expected) in [
         ("NCU", &study("general"), "fits"),
-        ("NCU", &commercial, "no"),
-        ("NPUNCU", &commercial, "no"),
-        ("NPU", &study("general"), "person"),
-        ("IRB", &study("general"), "no"),
-        ("IRB", &approved, "person"),
-        ("NMDS", &study("methods"), "no"),
+        ("NCU", &commercial, "excluded"),
+        ("NPUNCU", &commercial, "excluded"),
+        ("NPU", &study("general"), "review"),
+        ("IRB", &study("general"), "excluded"),
+        ("IRB", &approved, "review"),
+        ("NMDS", &study("methods"), "excluded"),
         ("NMDS", &study("health"), "fits"),
-        ("NPOA", &study("ancestry"), "no"),
-        ("TS:6", &study("general"), "no"),
+        ("NPOA", &study("ancestry"), "excluded"),
+        ("TS:6", &study("general"), "excluded"),
         ("TS:7", &study("general"), "fits"),
         ("TS:9999", &study("general"), "fits"),
         ("CC", &study("general"), "fits"),
-        ("COL:NIH", &study("general"), "person"),
-        ("PUB", &study("general"), "person"),
+        ("COL:NIH", &study("general"), "review"),
+        ("PUB", &study("general"), "review"),
     ] {
         assert_eq!(outcome_label(&fit(&terms("GRU", &[code]), study)), expected, "{code}");
     }
