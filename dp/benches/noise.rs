@@ -1,5 +1,5 @@
-//! Benchmarks discrete Gaussian sampling and table construction. The reported time in µs divided by 100 is the time per
-//! sample in ns. `dp/oracle/benches` has the comparison with opendp.
+//! Benchmarks discrete Gaussian sampling and table construction. A sampling iteration draws 100,000 samples, so its
+//! time in µs divided by 100 is the time per sample in ns. `dp/oracle/benches` has the comparison with opendp.
 #![allow(missing_docs, clippy::unwrap_used)]
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};

@@ -1,6 +1,6 @@
 //! Benchmarks quantisation to signed integers (used when noise is added afterwards) and directly to lanes, the modular
-//! integers that secure aggregation sums. A throughput of 1 Gelem/s is 1 ns per coordinate, and the reported time in ms
-//! equals ns per coordinate.
+//! integers that secure aggregation sums. A throughput of 1 Gelem/s is 1 ns per coordinate. An iteration quantises a
+//! million coordinates, so its time in ms equals the time per coordinate in ns.
 #![allow(missing_docs, clippy::unwrap_used)]
 
 use std::time::Duration;

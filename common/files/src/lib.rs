@@ -66,7 +66,8 @@ const PENDING_SUFFIX: &str = ".new";
 /// Suffix of the commit marker, which exists while a group is being renamed into place.
 const MARKER_SUFFIX: &str = ".commit";
 
-/// Replaces a file atomically: after a crash it holds the old content or the new one.
+/// Replaces a file atomically: after a crash it has either the old or the new content. With `secret`, only the owner
+/// may read it.
 ///
 /// # Errors
 /// [`FileError::Io`].
@@ -85,8 +86,8 @@ pub fn replace(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()>
     /// Makes this process's temporary file names unique.
     static NEXT_ID: AtomicU64 = AtomicU64::new(0);
     let name = path.file_name().ok_or_else(|| io::Error::other("not a file name"))?;
-    let number = (std::process::id(), NEXT_ID.fetch_add(1, Ordering::Relaxed));
-    let pending = path.with_file_name(format!(".{}.{}-{}.tmp", name.display(), number.0, number.1));
+    let (process_id, counter) = (std::process::id(), NEXT_ID.fetch_add(1, Ordering::Relaxed));
+    let pending = path.with_file_name(format!(".{}.{process_id}-{counter}.tmp", name.display()));
     let written = create_new(&pending, mode.unwrap_or(0o666))
         .and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()))
         .and_then(|()| fs::rename(&pending, path));

@@ -21,8 +21,8 @@ pub enum Flush {
     Later,
 }
 
-/// Replaces a small file's content: after a crash it holds an old content or the new one, and [`read_marker`] never sees
-/// a mixture.
+/// Replaces a small file's content: after a crash it has either earlier content or the new content, and [`read_marker`]
+/// never sees a mixture.
 ///
 /// # Errors
 /// [`FileError::Io`].

@@ -26,12 +26,12 @@ impl PartialFile {
         Ok(Self { path: path.to_owned(), pending, file, is_finished: false })
     }
 
-    /// Appends a piece.
+    /// Appends a chunk.
     ///
     /// # Errors
     /// [`FileError::Io`].
-    pub fn write(&mut self, piece: &[u8]) -> Result<(), FileError> {
-        self.file.write_all(piece).map_err(|e| io_error(&self.pending, &e))
+    pub fn write(&mut self, chunk: &[u8]) -> Result<(), FileError> {
+        self.file.write_all(chunk).map_err(|e| io_error(&self.pending, &e))
     }
 
     /// Syncs the file and atomically renames it to its final path.

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A pool of scratch files on one directory's file system. Returned files are reused, because overwriting cached pages
-/// is cheaper than allocating new ones. Space is freed by [`ScratchFolder::close_idle`], or when the pool and all its
-/// files are dropped.
+/// A pool of scratch files on one directory's file system. A dropped file returns to the pool and is reused, because
+/// overwriting cached pages is cheaper than allocating new ones. Space is freed by [`ScratchFolder::close_idle`], or
+/// when the pool and all its files are dropped.
 #[derive(Debug)]
 pub struct ScratchFolder {
     folder: PathBuf,

@@ -11,8 +11,8 @@ use super::{FileError, io_error};
 /// Reads a secret text file. On Unix, rejects a file that other users can read or write.
 ///
 /// Group read access is allowed if the file belongs to root or this process's user, and to root's group or one of this
-/// process's groups. systemd provides credentials with mode 0440, and Kubernetes assigns secrets to the container's
-/// group (`fsGroup`).
+/// process's groups. This is needed because systemd provides credentials with mode 0440, and Kubernetes assigns secrets
+/// to the container's group (`fsGroup`).
 ///
 /// # Errors
 /// Any [`FileError`].
@@ -52,17 +52,17 @@ fn refuse_exposed(_path: &Path, _metadata: &Metadata) -> Result<(), FileError> {
 #[cfg(unix)]
 fn has_trusted_owner(user: u32, group: u32) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let numbers = |name: &str| -> Vec<u32> {
+    let ids_in_line = |name: &str| -> Vec<u32> {
         let line = status.lines().find_map(|line| line.strip_prefix(name));
         line.unwrap_or_default().split_whitespace().filter_map(|n| n.parse().ok()).collect()
     };
     // Each line lists the real, effective, saved and file system IDs.
-    let (users, groups) = (numbers("Uid:"), numbers("Gid:"));
+    let (users, groups) = (ids_in_line("Uid:"), ids_in_line("Gid:"));
     let (Some(effective_uid), Some(effective_gid)) = (users.get(1), groups.get(1)) else {
         return false;
     };
-    let is_member = group == 0 || group == *effective_gid || numbers("Groups:").contains(&group);
-    (user == 0 || user == *effective_uid) && is_member
+    let is_trusted_group = group == 0 || group == *effective_gid || ids_in_line("Groups:").contains(&group);
+    (user == 0 || user == *effective_uid) && is_trusted_group
 }
 
 #[cfg(all(test, unix))]
@@ -89,7 +89,8 @@ mod tests {
             // The owner can open the file in all these modes, so only the check rejects it.
             assert_eq!(read(mode), Err(exposed), "{mode:o}");
         }
-        // Only root can change a file's owner.
+        // Give the file an untrusted group, then an untrusted user. Only root can do that, so other users skip these
+        // cases.
         for (user, group) in [(None, Some(54_321)), (Some(54_321), Some(0))] {
             if chown(&path, user, group).is_ok() {
                 assert!(

@@ -46,7 +46,7 @@ impl Client {
     /// of `hf auth login`, `HF_HUB_OFFLINE`, `HF_HUB_DOWNLOAD_TIMEOUT`, and the usual variables for proxies.
     ///
     /// # Errors
-    /// If the endpoint is no HTTP address.
+    /// If the endpoint is not an HTTP or HTTPS URL.
     pub fn from_env() -> Result<Self, HubError> {
         Self::with_settings(Settings::from_env())
     }
@@ -67,8 +67,9 @@ impl Client {
         &self.http.settings.endpoint
     }
 
-    /// Downloads a model into a folder below `store`: the commit `revision`, or else the newest one. If the hub cannot be
-    /// asked for the newest, the one that was downloaded last is used.
+    /// Downloads a model into a folder below `store`: the commit `revision`, or else the newest one. If the hub cannot
+    /// be asked for the newest, the one that was downloaded last is used. `check` validates the model's configuration
+    /// before the other files are downloaded.
     ///
     /// # Errors
     /// [`HubError`].
@@ -104,13 +105,13 @@ impl Client {
                     }
                     return Ok(last_download);
                 }
-                described => described?,
+                result => result?,
             };
         let folder = model_dir.join(&commit);
         std::fs::create_dir_all(&folder).map_err(|e| HubError::file(&folder, e))?;
         self.fetch((name, &commit, CONFIG), &folder.join(CONFIG), None, on_progress)?;
-        // Downloads an optional file, and returns whether the repository has it. A 403 counts as a missing file: an
-        // earlier request has shown that access is granted, and mirrors on object stores answer 403 for a file that
+        // Downloads an optional file, and returns whether the repository has it. A 401 or 403 counts as a missing file:
+        // an earlier request has shown that access is granted, and mirrors on object stores answer 403 for a file that
         // they lack.
         let mut fetch_optional = |file: &str| match self.fetch(
             (name, &commit, file),
@@ -125,17 +126,17 @@ impl Client {
             let url = self.file_url((name, &commit, file));
             if exists { Ok(()) } else { Err(HubError::Missing { url }) }
         };
-        let config = folder.join(CONFIG);
-        let settings = read_json(&config)?;
-        check(&settings).map_err(|problem| HubError::file(&config, problem))?;
-        require(fetch_optional(input_file(&settings))?, input_file(&settings))?;
+        let config_path = folder.join(CONFIG);
+        let config = read_json(&config_path)?;
+        check(&config).map_err(|problem| HubError::file(&config_path, problem))?;
+        require(fetch_optional(input_file(&config))?, input_file(&config))?;
         for file in OPTIONAL_FILES {
             fetch_optional(file)?;
         }
         if !fetch_optional(WEIGHTS)? {
             require(fetch_optional(INDEX)?, WEIGHTS)?;
-            for part in list_weight_files(&folder)? {
-                require(fetch_optional(&part)?, &part)?;
+            for shard in list_weight_files(&folder)? {
+                require(fetch_optional(&shard)?, &shard)?;
             }
         }
         let record = json!({ "revision": commit, "licence": licence }).to_string();
@@ -238,7 +239,7 @@ impl Client {
         format!("{}/{name}/resolve/{revision}/{file}", self.endpoint())
     }
 
-    /// Repeats `attempt` after transient failures. The count starts again whenever `max_received`, the highest byte
+    /// Repeats `attempt` after transient failures. The retry count is reset whenever `max_received`, the highest byte
     /// count so far, has grown. A hub that is unreachable from the start is reported at once, because many nodes have
     /// no route to it.
     fn with_retries(

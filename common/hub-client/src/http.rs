@@ -174,7 +174,7 @@ fn origin(url: &str) -> Option<String> {
     Some(format!("{scheme}://{}", uri.authority()?))
 }
 
-/// The address that a redirect from `base` leads to.
+/// Resolves a redirect's `target` against the URL `base`. Returns `None` for a downgrade from HTTPS to HTTP.
 fn resolve(base: &str, target: &str) -> Option<String> {
     let resolved = if target.starts_with("//") {
         format!("{}:{target}", base.split_once(':')?.0)
@@ -189,7 +189,7 @@ fn resolve(base: &str, target: &str) -> Option<String> {
     (!is_downgrade).then_some(resolved)
 }
 
-/// The first position of `Content-Range: bytes 100-199/200`.
+/// Returns the start offset in a `Content-Range` header, such as 100 in `bytes 100-199/200`.
 fn range_start(header: &str) -> Option<u64> {
     header.split_once(' ')?.1.split_once('-')?.0.trim().parse().ok()
 }

@@ -92,7 +92,7 @@ impl Drop for IncompleteFile<'_> {
 /// Copies a local file, and checks its length and hash.
 ///
 /// # Errors
-/// If it is not the expected file, or cannot be read or written. `target` does not exist then.
+/// If the content is too long or has the wrong hash, or on an I/O error. `target` is then neither created nor changed.
 pub fn copy_verified(
     source: impl Read,
     target: &Path,

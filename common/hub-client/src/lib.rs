@@ -180,7 +180,7 @@ fn is_commit(text: &str) -> bool {
     text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Whether a folder has a model's settings, tokenizer and weights.
+/// Whether a folder has a model's configuration, its weights and the file that `input_file` names.
 fn is_complete(folder: &Path) -> bool {
     let exists = |file: &str| folder.join(file).is_file();
     let has_weights =
@@ -200,14 +200,14 @@ pub fn input_file(config: &Value) -> &'static str {
     }
 }
 
-/// Whether `name` is a valid hub model name, `model` or `owner/model`. Each part starts and ends with a letter, digit
-/// or underscore.
+/// Whether `name` is a valid hub model name, `model` or `owner/model`. Each part has at most 96 characters, and starts
+/// and ends with a letter, digit or underscore.
 pub fn is_model_name(name: &str) -> bool {
     let is_part = |part: &str| {
-        let fits = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         let ends = [part.chars().next(), part.chars().last()];
         part.len() <= 96
-            && part.chars().all(fits)
+            && part.chars().all(is_allowed)
             && ends.iter().all(|end| end.is_some_and(|c| c.is_ascii_alphanumeric() || c == '_'))
     };
     match name.split_once('/') {
@@ -237,7 +237,8 @@ pub fn list_weight_files(folder: &Path) -> Result<Vec<String>, HubError> {
     }
 }
 
-/// Returns the distinct shard names in an index.
+/// Returns the distinct shard names in an index. Returns `None` if there are none, or if one contains a path separator
+/// or does not end in `.safetensors`.
 fn shard_names(index: &Value) -> Option<Vec<String>> {
     let map = index.get("weight_map")?.as_object()?;
     let names: std::collections::BTreeSet<&str> = map.values().filter_map(Value::as_str).collect();
@@ -251,13 +252,13 @@ fn shard_names(index: &Value) -> Option<Vec<String>> {
 /// # Errors
 /// If the file is missing, too large or not valid JSON.
 pub fn read_json(path: &Path) -> Result<Value, HubError> {
-    let refuse = |problem: &dyn ToString| HubError::file(path, problem.to_string());
-    let length = path.metadata().map_err(|e| refuse(&e))?.len();
+    let file_error = |problem: &dyn ToString| HubError::file(path, problem.to_string());
+    let length = path.metadata().map_err(|e| file_error(&e))?.len();
     if length > MAX_CONFIG_BYTES {
-        return Err(refuse(&"is too long for a configuration file"));
+        return Err(file_error(&"is too long for a configuration file"));
     }
-    let text = std::fs::read(path).map_err(|e| refuse(&e))?;
-    serde_json::from_slice(&text).map_err(|e| refuse(&e))
+    let text = std::fs::read(path).map_err(|e| file_error(&e))?;
+    serde_json::from_slice(&text).map_err(|e| file_error(&e))
 }
 
 #[cfg(test)]

@@ -17,7 +17,9 @@ const CONTENT: &str = "0123456789";
 enum Fault {
     Status(u16),
     Redirect(String),
+    /// Closes the connection after this many bytes of the body.
     CutAfter(usize),
+    /// Stops sending after this many bytes of the body, and keeps the connection open.
     StallAfter(usize),
     IgnoreRange,
     /// Answers a range request with two bytes only.
@@ -78,6 +80,7 @@ impl Hub {
         self.download_with(self.settings(), None)
     }
 
+    /// Returns the recorded requests that contain `part`.
     fn requests(&self, part: &str) -> Vec<String> {
         let state = self.state.lock().unwrap();
         state.requests.iter().filter(|head| head.contains(part)).cloned().collect()

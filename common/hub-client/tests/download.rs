@@ -10,21 +10,21 @@ use tributary_hub_client::Client;
 
 const COMMIT: &str = "0123456789012345678901234567890123456789";
 
-/// Starts a mock that serves these files for the model `a/b`, one request at a time.
+/// Starts a mock that serves these (name, content) files for the model `a/b`, one request at a time. Returns its URL.
 fn hub(files: &[(&str, &str)]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     let model_info = format!(r#"{{"sha": "{COMMIT}", "cardData": {{"license": "mit"}}}}"#);
-    let mut all = HashMap::from([("/api/models/a/b/revision/main".to_owned(), model_info)]);
+    let mut bodies_by_path = HashMap::from([("/api/models/a/b/revision/main".to_owned(), model_info)]);
     let path = |name: &&str| format!("/a/b/resolve/{COMMIT}/{name}");
-    all.extend(files.iter().map(|(name, text)| (path(name), (*text).to_owned())));
+    bodies_by_path.extend(files.iter().map(|(name, text)| (path(name), (*text).to_owned())));
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.unwrap();
             let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
-            let first = lines.next().unwrap().unwrap();
+            let request_line = lines.next().unwrap().unwrap();
             lines.by_ref().map_while(Result::ok).take_while(|line| !line.is_empty()).for_each(drop);
-            let found = first.split(' ').nth(1).and_then(|path| all.get(path));
+            let found = request_line.split(' ').nth(1).and_then(|path| bodies_by_path.get(path));
             let (status, text) = found.map_or(("404 Not Found", ""), |text| ("200 OK", text));
             let length = text.len();
             write!(
@@ -69,11 +69,12 @@ fn sharded_model_downloads_with_commit_and_licence() {
 /// A configuration file's size is unknown before it is downloaded, so the limit must be enforced during the download.
 #[test]
 fn oversized_config_is_rejected_and_deleted() {
-    let endless = " ".repeat((64 << 20) + 1);
+    // One byte more than `MAX_CONFIG_BYTES`.
+    let oversized = " ".repeat((64 << 20) + 1);
     let store = tempfile::tempdir().unwrap();
-    let client = Client::new(hub(&[("config.json", &endless)]), None).unwrap();
-    let refused = client.download(("a/b", None), store.path(), &no_check, &mut |_| ()).unwrap_err();
-    assert!(refused.to_string().contains("longer than"), "{refused}");
+    let client = Client::new(hub(&[("config.json", &oversized)]), None).unwrap();
+    let error = client.download(("a/b", None), store.path(), &no_check, &mut |_| ()).unwrap_err();
+    assert!(error.to_string().contains("longer than"), "{error}");
     let folder = store.path().join("a--b").join(COMMIT);
     assert_eq!(std::fs::read_dir(folder).unwrap().count(), 0);
 }
@@ -102,9 +103,9 @@ fn weights_are_not_downloaded_if_the_config_is_rejected() {
     let store = tempfile::tempdir().unwrap();
     let client = Client::new(hub(&files), None).unwrap();
     let refuse = |config: &serde_json::Value| Err(format!("is {}", config["model_type"]));
-    let refused =
+    let error =
         client.download(("a/b", None), store.path(), &refuse, &mut |_| ()).unwrap_err().to_string();
-    assert!(refused.contains("config.json") && refused.contains("is \"other\""), "{refused}");
+    assert!(error.contains("config.json") && error.contains("is \"other\""), "{error}");
     let folder = store.path().join("a--b").join(COMMIT);
     assert!(folder.join("config.json").is_file() && !folder.join("model.safetensors").exists());
 }
@@ -113,16 +114,16 @@ fn weights_are_not_downloaded_if_the_config_is_rejected() {
 fn file_with_wrong_hash_or_length_is_not_kept() {
     let store = tempfile::tempdir().unwrap();
     let client = Client::new(hub(&[("w", "abc")]), None).unwrap();
-    let abc = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+    let sha256_of_abc = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     let to = store.path().join("w");
-    let fetch = |name, known| client.fetch(("a/b", COMMIT, name), &to, known, &mut |_| ());
-    for (known, expected_text) in [((3, "00"), "was expected"), ((2, abc), "longer")] {
-        let refused = fetch("w", Some(known)).unwrap_err().to_string();
-        assert!(refused.contains(expected_text), "{refused}");
+    let fetch = |name, length_and_hash| client.fetch(("a/b", COMMIT, name), &to, length_and_hash, &mut |_| ());
+    for (length_and_hash, expected_text) in [((3, "00"), "was expected"), ((2, sha256_of_abc), "longer")] {
+        let error = fetch("w", Some(length_and_hash)).unwrap_err().to_string();
+        assert!(error.contains(expected_text), "{error}");
         assert_eq!(std::fs::read_dir(store.path()).unwrap().count(), 0);
     }
     let missing = fetch("v", None).unwrap_err().to_string();
     assert!(missing.contains("404") && missing.contains("name"), "{missing}");
-    fetch("w", Some((3, abc))).unwrap();
+    fetch("w", Some((3, sha256_of_abc))).unwrap();
     assert_eq!(std::fs::read_to_string(&to).unwrap(), "abc");
 }

@@ -37,7 +37,7 @@ impl Aggregator {
         Ok(new)
     }
 
-    /// Describes an aggregator in `parent_dir/name` without initialising it.
+    /// Creates the wrapper for an aggregator in `parent_dir/name` without initialising it.
     pub(crate) fn new_uninitialised(
         program: &Path,
         parent_dir: &Path,
@@ -98,7 +98,7 @@ impl Aggregator {
 /// If none is free.
 pub fn free_address() -> Result<SocketAddr> {
     // Start at a different port for each process and call, because a port that another caller chose may not be bound
-    // yet.
+    // yet. The process ID selects one of 600 blocks of 16 ports.
     static CALLS: AtomicU32 = AtomicU32::new(0);
     let first = std::process::id() % 600 * 16 + CALLS.fetch_add(1, Ordering::Relaxed);
     let ports = (first..first + 10_000).map(|port| 20_000 + (port % 10_000) as u16);

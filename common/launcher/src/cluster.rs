@@ -27,7 +27,8 @@ pub struct Cluster {
 
 impl Cluster {
     /// Initialises `count` members under `root`, with extra settings appended after `[store]`. Also returns an
-    /// aggregator that is left stopped, whose commands work regardless of the members' state.
+    /// additional aggregator on the same database, which does not serve. It is used to run commands, whichever members
+    /// are running.
     pub(crate) fn init(
         program: &Path,
         (root, logs): (&Path, &Path),

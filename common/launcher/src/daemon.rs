@@ -17,7 +17,7 @@ pub struct Daemon {
     /// The name used in error messages.
     name: String,
     program: PathBuf,
-    /// The option that names the directory.
+    /// The command-line option that passes `dir`: `--data-dir` or `--identity`.
     option: &'static str,
     dir: PathBuf,
     log: PathBuf,
@@ -54,7 +54,7 @@ impl Daemon {
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
         command.args(args).arg(self.option).arg(&self.dir);
-        // These variables may point to the user's own daemons.
+        // Unset these variables, because they may point to the data directories of the user's own daemons.
         command.env_remove("TRIBUTARY_AGGREGATOR_DIR").env_remove("TRIBUTARY_NODE_DIR");
         command
     }
@@ -93,15 +93,15 @@ impl Daemon {
     }
 
     /// Starts an additional long-running command with its own log.
-    pub(crate) fn start_auxiliary(&self, what: &str, args: &[&str]) -> Result<Process> {
-        let log = self.auxiliary_log_path(what);
-        Process::spawn(&format!("the {what} of {}", self.name), &mut self.command(args), &log)
+    pub(crate) fn start_auxiliary(&self, label: &str, args: &[&str]) -> Result<Process> {
+        let log = self.auxiliary_log_path(label);
+        Process::spawn(&format!("the {label} of {}", self.name), &mut self.command(args), &log)
     }
 
     /// Returns the path of an additional log next to the daemon's.
-    fn auxiliary_log_path(&self, what: &str) -> PathBuf {
+    fn auxiliary_log_path(&self, label: &str) -> PathBuf {
         let log_name = self.log.file_stem().unwrap_or_default().to_string_lossy();
-        self.log.with_file_name(format!("{log_name}-{what}.log"))
+        self.log.with_file_name(format!("{log_name}-{label}.log"))
     }
 
     fn call_logged(&self, command: &mut Command) -> Result<String> {

@@ -43,7 +43,8 @@ pub struct Federation {
 }
 
 impl Federation {
-    /// Initialises an aggregator under `root`, applies `changes` with [`edit_config`], and starts it.
+    /// Initialises an aggregator under `root`, applies `changes` with [`edit_config`], and starts it. `programs` is the
+    /// directory with the executables, and `trainer` is the value of the nodes' `--trainer` option.
     pub fn launch(
         programs: &Path,
         root: &Path,
@@ -115,14 +116,14 @@ impl Federation {
         let node = Node::new(agency, &program, &self.root.join("nodes"), &self.logs);
         let token = self.aggregator.create_token(agency)?;
         // The agency's name determines which cluster member its node tries first.
-        let urls = self.cluster.as_ref().map(|all| all.urls(agency.bytes().map(usize::from).sum()));
+        let urls = self.cluster.as_ref().map(|cluster| cluster.urls(agency.bytes().map(usize::from).sum()));
         node.enrol(&urls.unwrap_or_else(|| self.aggregator.url()), &token)
             .and_then(|()| set_up(&node))
             .with_context(|| format!("the node of {agency} could not be set up"))?;
         Ok(node)
     }
 
-    /// Lets every agency pin the keys of the others, and starts all nodes.
+    /// Makes every agency pin the keys of the others, and starts all nodes.
     pub fn serve_nodes(&mut self) -> Result<()> {
         Node::exchange_fingerprints(&self.nodes, &self.root.join("peers.txt"))?;
         (0..self.nodes.len()).try_for_each(|i| self.start(Participant::Node(i)))
@@ -216,7 +217,7 @@ impl Federation {
         Ok(())
     }
 
-    /// Removes the data directories of all processes.
+    /// Removes the data directories of `aggregator` and of all nodes.
     pub fn remove_state(&self) -> Result<()> {
         [self.aggregator.dir(), &self.root.join("nodes")].into_iter().try_for_each(|folder| {
             fs::remove_dir_all(folder)

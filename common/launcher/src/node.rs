@@ -30,7 +30,7 @@ impl Deref for Node {
 }
 
 impl Node {
-    /// Describes a node with the data directory `parent_dir/agency`, without enrolling it.
+    /// Creates the wrapper for a node with the data directory `parent_dir/agency`, without enrolling it.
     pub fn new(agency: &str, program: &Path, parent_dir: &Path, logs: &Path) -> Self {
         let (name, log_name) = (format!("the node of {agency}"), format!("node-{agency}"));
         let daemon = Daemon::new(&name, program, parent_dir.join(agency), logs, &log_name);
@@ -128,7 +128,7 @@ impl Node {
         self.call(&["steward", "add", name, "--key", &key, "--no-passphrase"]).map(drop)
     }
 
-    /// Approves a job or a study with the key of the steward that was added.
+    /// Approves a job or a study with the key of the steward that `add_steward` registered.
     pub fn approve(&self, hash: &str) -> Result<()> {
         self.call(&["requests", "approve", hash, "--key", &self.steward_key()]).map(drop)
     }

@@ -79,9 +79,9 @@ impl Postgres {
     ///
     /// # Errors
     /// If `TRIBUTARY_REQUIRE_POSTGRES` is set.
-    pub fn skip_test<T>(what: &str) -> Result<Option<T>> {
-        ensure!(std::env::var_os("TRIBUTARY_REQUIRE_POSTGRES").is_none(), "{what}");
-        println!("skipped: {what}");
+    pub fn skip_test<T>(reason: &str) -> Result<Option<T>> {
+        ensure!(std::env::var_os("TRIBUTARY_REQUIRE_POSTGRES").is_none(), "{reason}");
+        println!("skipped: {reason}");
         Ok(None)
     }
 
@@ -123,7 +123,7 @@ impl Postgres {
     /// Stops the server immediately, as in a crash.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the server is not running.
     pub fn stop(&self) -> Result<()> {
         run(self.pg_ctl().args(["-m", "immediate", "stop"])).map(drop)
     }
@@ -173,8 +173,8 @@ impl Postgres {
         Ok(())
     }
 
-    /// Creates the data directory. Copying is several times faster than `initdb`, so the first one is cached next to
-    /// the current executable.
+    /// Creates the data directory. Copying is several times faster than `initdb`, so the first directory that `initdb`
+    /// creates is cached as a template next to the current executable.
     fn initialise(&self) -> Result<()> {
         let copy = |from: &Path, to: &Path| run(Command::new("cp").arg("-a").arg(from).arg(to));
         let version = run(self.program("initdb").arg("--version"))?;

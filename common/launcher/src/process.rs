@@ -149,7 +149,7 @@ impl Process {
         Err(self.failure(&format!("did not exit cleanly after SIGTERM ({status})")))
     }
 
-    /// Builds an error that names the process and includes the end of its log.
+    /// Builds an error whose message is the process's name followed by `what`, with the end of its log.
     pub fn failure(&self, what: &str) -> anyhow::Error {
         anyhow!("{} {what}. The end of its log, {}", self.name, log_tail(&self.log, LOG_TAIL_LINES))
     }
@@ -245,6 +245,8 @@ mod tests {
     fn unclean_exit_error_names_the_process_and_quotes_its_log() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
+        // Each case is (shell code that runs on SIGTERM, timeout, expected text in the error). An empty action ignores
+        // the signal.
         for (action, timeout, expected) in [
             ("exit 0", TIMEOUT, None),
             ("echo disk full; exit 7", TIMEOUT, Some("disk full")),
@@ -276,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn an_early_end_is_noticed_while_waiting() {
+    fn wait_until_fails_if_the_process_exits() {
         let dir = tempfile::tempdir().unwrap();
         let mut command = shell("echo no certificate >&2; exit 2");
         let mut process = Process::spawn("child", &mut command, &dir.path().join("log")).unwrap();

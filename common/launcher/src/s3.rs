@@ -88,16 +88,17 @@ impl S3 {
         }
         let mut process =
             Process::spawn("the S3 server", &mut command, &server.folder.join("log"))?;
+        // Connects to a component's HTTP port by its index in `COMPONENTS`: 0 is the S3 gateway and 1 is the filer.
         let connect = |component: usize| {
             TcpStream::connect((Ipv4Addr::LOCALHOST, server.ports[component][0]))
         };
         process
             .wait_until("accept connections", Duration::from_secs(60), |_| connect(0).is_ok())?;
         // Create the bucket as a folder in the filer, SeaweedFS's file system component.
-        let (mut filer, mut answer) = (connect(1)?, String::new());
+        let (mut filer, mut response) = (connect(1)?, String::new());
         filer.write_all(b"POST /buckets/tributary/ HTTP/1.0\r\nContent-Length: 0\r\n\r\n")?;
-        filer.read_to_string(&mut answer)?;
-        ensure!(answer.contains(" 201 "), "cannot create the bucket: {answer}");
+        filer.read_to_string(&mut response)?;
+        ensure!(response.contains(" 201 "), "cannot create the bucket: {response}");
         server.process = Some(process);
         Ok(server)
     }
@@ -116,7 +117,7 @@ impl S3 {
 impl Drop for S3 {
     fn drop(&mut self) {
         self.stop();
-        // Cleanup is best effort. SeaweedFS has no option to relocate these sockets.
+        // Cleanup is best effort. SeaweedFS also leaves gRPC sockets in `/tmp`, and has no option to relocate them.
         let _ = fs::remove_dir_all(&self.folder);
         for (component, [_, grpc]) in COMPONENTS.iter().zip(&self.ports) {
             let _ = fs::remove_file(format!("/tmp/seaweedfs-{component}-grpc-{grpc}.sock"));

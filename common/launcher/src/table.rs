@@ -2,7 +2,8 @@
 
 use std::fmt::Write;
 
-/// The columns; `x1` and `x2` are numbers in [-1, 1], `kind` is a category, `y` is the label.
+/// The columns; `x1` and `x2` are numbers in [-1, 1] (`x1` before an agency's shift of up to 0.23), `kind` is a
+/// category, `y` is the label.
 pub const HEADER: &str = "x1,x2,kind,y";
 
 /// Generates a CSV table with a header line. The label is a noisy linear threshold function of all features. `seed`
@@ -22,7 +23,7 @@ pub fn table(seed: u64, records: usize) -> String {
     out
 }
 
-/// A linear congruential generator (Knuth's MMIX constants): enough for test data.
+/// A linear congruential generator (with Knuth's MMIX multiplier): enough for test data.
 struct Lcg(u64);
 
 impl Lcg {

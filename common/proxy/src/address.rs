@@ -19,7 +19,7 @@ pub struct ProxyAddress {
     pub source: &'static str,
     /// Whether the connection to the proxy itself uses TLS.
     pub uses_tls: bool,
-    /// A name or an address, without brackets.
+    /// A host name or an IP address. An IPv6 address has no brackets.
     pub host: String,
     /// The port.
     pub port: u16,
@@ -38,7 +38,7 @@ pub struct ProxyError {
 }
 
 impl ProxyAddress {
-    /// Parses `[http://][user:password@]host[:port]`, which the variable or setting `source` holds.
+    /// Parses `[http://][user:password@]host[:port]`. `source` names the variable or setting that the text came from.
     ///
     /// # Errors
     /// If it is malformed, or the scheme is neither `http` nor `https`.
@@ -52,27 +52,27 @@ impl ProxyAddress {
         source: &'static str,
         default_port: u16,
     ) -> Result<Self, ProxyError> {
-        let refuse = |problem| ProxyError { from: source, problem };
+        let invalid = |problem| ProxyError { from: source, problem };
         let text = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
         let text = Zeroizing::new(text);
-        let uri: Uri = text.parse().map_err(|_| refuse("it cannot be parsed"))?;
+        let uri: Uri = text.parse().map_err(|_| invalid("it cannot be parsed"))?;
         let uses_tls = match uri.scheme_str() {
             Some("http") => false,
             Some("https") => true,
-            _ => return Err(refuse("only HTTP proxies are supported")),
+            _ => return Err(invalid("only HTTP proxies are supported")),
         };
-        let authority = uri.authority().ok_or_else(|| refuse("the host is missing"))?;
+        let authority = uri.authority().ok_or_else(|| invalid("the host is missing"))?;
         let (host, address) = (authority.host(), authority.as_str());
-        let (user, address) = match address.rsplit_once('@') {
-            Some((user, address)) => (Some(user), address),
+        let (user_info, address) = match address.rsplit_once('@') {
+            Some((user_info, address)) => (Some(user_info), address),
             None => (None, address),
         };
         let port = match address.strip_prefix(host).unwrap_or_default().trim_start_matches(':') {
             "" if uses_tls => DEFAULT_TLS_PORT,
             "" => default_port,
-            port => port.parse().map_err(|_| refuse("its port is not between 1 and 65535"))?,
+            port => port.parse().map_err(|_| invalid("its port is not between 1 and 65535"))?,
         };
-        let credentials = user.map(|user| Zeroizing::new(percent_decode_str(user).collect()));
+        let credentials = user_info.map(|user_info| Zeroizing::new(percent_decode_str(user_info).collect()));
         let host = host.trim_matches(['[', ']']).to_owned();
         Ok(Self { source, uses_tls, host, port, credentials })
     }

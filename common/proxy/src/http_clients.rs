@@ -34,8 +34,8 @@ impl ProxyRouter {
         Self { variables, loopback }
     }
 
-    /// The configuration that every agent starts from. The agent must not follow redirects by itself, since they would
-    /// keep the first request's route.
+    /// The configuration that every agent starts from. The agent must not follow redirects by itself, since the
+    /// redirected request would reuse the proxy that was chosen for the first URL.
     pub fn agent_config(self) -> ConfigBuilder<AgentScope> {
         ureq::Agent::config_builder().proxy(None).max_redirects(0).middleware(self)
     }
@@ -117,6 +117,7 @@ mod tests {
     #[test]
     fn exemptions_use_the_default_port_and_plain_loopback_is_always_direct() {
         let pairs = [("ALL_PROXY", "proxy:1"), ("NO_PROXY", "a.example, example.gov:443")];
+        // Each case is a URL and whether it is proxied with `Loopback::Direct` and with `Loopback::ByVariables`.
         for (to, expected) in [
             ("https://s3.example.gov/b", [false, false]),
             ("https://s3.example.gov:9000/b", [true, true]),
@@ -132,9 +133,9 @@ mod tests {
     }
 
     #[test]
-    fn a_request_reaches_the_proxy_with_its_password_and_a_malformed_one_is_not_bypassed() {
+    fn proxy_receives_the_credentials_and_an_unsupported_proxy_is_not_bypassed() {
         let [proxy, server] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [proxy_address, target] = [&proxy, &server].map(|own| own.local_addr().unwrap());
+        let [proxy_address, target] = [&proxy, &server].map(|listener| listener.local_addr().unwrap());
         let proxy_thread = std::thread::spawn(move || {
             let (mut stream, _) = proxy.accept().unwrap();
             let lines = BufReader::new(&stream).lines().map(Result::unwrap);
@@ -151,6 +152,7 @@ mod tests {
         assert!(error.contains("403") && error.contains("of HTTPS_PROXY"), "{error}");
         let head = proxy_thread.join().unwrap();
         assert!(head.starts_with(&format!("CONNECT {target} ")), "{head}");
+        // The credentials are `me:p@:ss` in Base64.
         assert!(head.contains("Basic bWU6cEA6c3M="), "{head}");
         let error = error_with("socks5://proxy:1");
         assert!(error.contains("HTTPS_PROXY cannot be used"), "{error}");

@@ -1,10 +1,11 @@
-//! Which hosts `NO_PROXY` exempts: domains, addresses and networks by curl's rules, and ureq's wildcards, each also with a port.
+//! Decides which hosts `NO_PROXY` exempts from the proxy. An entry is a domain, IP address or network, as in curl, or a
+//! wildcard pattern, as in ureq. A `:port` suffix limits an entry to that port.
 
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// The list of `NO_PROXY`, separated by commas or blanks.
+/// The value of `NO_PROXY`: entries separated by commas or whitespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NoProxy(String);
 
@@ -59,7 +60,7 @@ fn strip_matching_port(entry: &str, port: Option<u16>) -> Option<&str> {
     }
 }
 
-/// Whether an address or network includes the host, or a domain is the host or one of its parents.
+/// Whether `entry` is the host's IP address, a network that contains it, the host's name or one of its parent domains.
 fn covers(entry: &str, host: &str) -> bool {
     if let Ok(address) = host.parse::<IpAddr>() {
         return entry.parse() == Ok(address)

@@ -142,6 +142,7 @@ mod tests {
         let (https, http, all) =
             (("HTTPS_PROXY", "tls:1"), ("HTTP_PROXY", "plain:1"), ("ALL_PROXY", "http://all:1"));
         let socks = ("ALL_PROXY", "socks5h://other:1080");
+        // The expected proxies are those for an HTTPS destination and for a plain HTTP destination.
         for (pairs, expected) in [
             (vec![], [None, None]),
             (vec![https, http, all], [Some("tls:1"), Some("plain:1")]),

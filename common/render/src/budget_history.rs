@@ -27,18 +27,18 @@ pub fn budget_chart(
         };
         let mut points: Vec<_> =
             daily_budgets.iter().take(1).map(|first| point(first.day, first)).collect();
-        for (previous, level) in daily_budgets.iter().zip(daily_budgets.iter().skip(1)) {
+        for (previous, budget) in daily_budgets.iter().zip(daily_budgets.iter().skip(1)) {
             // The values stay constant between recorded days.
-            points.extend((previous.day + 1 < level.day).then(|| point(level.day - 1, previous)));
-            points.push(point(level.day, level));
+            points.extend((previous.day + 1 < budget.day).then(|| point(budget.day - 1, previous)));
+            points.push(point(budget.day, budget));
         }
         points
     };
     let mut chart = Chart::new("Privacy spent by day", "day");
     chart.reference_lines.push(Mark::new("limit", limit, 2));
-    chart.line("spent", line(|level| level.spent));
-    if daily_budgets.iter().any(|level| level.committed > level.spent) {
-        chart.line("with reservations", line(|level| level.committed));
+    chart.line("spent", line(|budget| budget.spent));
+    if daily_budgets.iter().any(|budget| budget.committed > budget.spent) {
+        chart.line("with reservations", line(|budget| budget.committed));
     }
     chart.html(id)
 }

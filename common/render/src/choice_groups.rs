@@ -24,17 +24,17 @@ fn group(
     (name, legend, hint): (&str, &str, &str),
     choices: &[(&str, &str, bool)],
 ) -> Markup {
-    let described = (!hint.is_empty()).then(|| format!("{name}-hint"));
+    let hint_id = (!hint.is_empty()).then(|| format!("{name}-hint"));
     html! {
-        fieldset.field id=(name) aria-describedby=[described.as_deref()] {
+        fieldset.field id=(name) aria-describedby=[hint_id.as_deref()] {
             legend { (legend) }
-            @for (value, label_text, is_ticked) in choices {
+            @for (value, label_text, is_checked) in choices {
                 label.box {
-                    input type=(kind) name=(name) value=(value) checked[*is_ticked];
+                    input type=(kind) name=(name) value=(value) checked[*is_checked];
                     span { (label_text) }
                 }
             }
-            @if let Some(id) = &described { p.note id=(id) { (hint) } }
+            @if let Some(id) = &hint_id { p.note id=(id) { (hint) } }
         }
     }
 }

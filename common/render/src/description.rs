@@ -70,7 +70,7 @@ impl Section {
         self,
         facts: impl IntoIterator<Item = (W, T)>,
     ) -> Self {
-        let facts = facts.into_iter().map(|(word, text)| (word.into(), text.into()));
+        let facts = facts.into_iter().map(|(label, text)| (label.into(), text.into()));
         self.with_part(Part::Facts(facts.filter(|(_, text)| !text.is_empty()).collect()))
     }
 
@@ -89,9 +89,9 @@ impl Section {
 
     /// Adds a bulleted list, unless it is empty.
     #[must_use]
-    pub fn list<T: Into<Text>>(self, points: impl IntoIterator<Item = T>) -> Self {
-        let points: Vec<Text> = points.into_iter().map(Into::into).collect();
-        if points.is_empty() { self } else { self.with_part(Part::List(points)) }
+    pub fn list<T: Into<Text>>(self, items: impl IntoIterator<Item = T>) -> Self {
+        let items: Vec<Text> = items.into_iter().map(Into::into).collect();
+        if items.is_empty() { self } else { self.with_part(Part::List(items)) }
     }
 
     /// Adds highlighted warnings.
@@ -126,12 +126,12 @@ impl Section {
         let parts = self.parts.iter().filter(|part| !is_drawing(part)).map(|part| match part {
             Part::Facts(facts) => {
                 let row =
-                    |(word, text): &(String, Text)| format!("| {word} | {} |\n", text.markdown());
+                    |(label, text): &(String, Text)| format!("| {label} | {} |\n", text.markdown());
                 "| | |\n|---|---|\n".to_owned() + &facts.iter().map(row).collect::<String>()
             }
             Part::Paragraph(text) => format!("{}\n", text.markdown()),
-            Part::List(points) => {
-                points.iter().map(|point| format!("- {}\n", point.markdown())).collect()
+            Part::List(items) => {
+                items.iter().map(|item| format!("- {}\n", item.markdown())).collect()
             }
             Part::Warning(text) => format!("**{}**\n", text.markdown()),
             Part::Command(line) => format!("```sh\n{line}\n```\n"),
@@ -159,15 +159,15 @@ impl fmt::Display for Section {
         for part in &self.parts {
             match part {
                 Part::Facts(facts) => {
-                    let row = |(word, text): &(String, Text)| vec![word.clone(), text.to_string()];
+                    let row = |(label, text): &(String, Text)| vec![label.clone(), text.to_string()];
                     let rows: Vec<Vec<String>> = facts.iter().map(row).collect();
                     align_columns(&rows, |_| false)
                         .iter()
                         .try_for_each(|line| writeln!(f, "  {line}"))?;
                 }
                 Part::Paragraph(text) => writeln!(f, "  {text}")?,
-                Part::List(points) => {
-                    points.iter().try_for_each(|point| writeln!(f, "  - {point}"))?;
+                Part::List(items) => {
+                    items.iter().try_for_each(|item| writeln!(f, "  - {item}"))?;
                 }
                 Part::Warning(text) => writeln!(f, "  ATTENTION: {text}")?,
                 Part::Command(line) => writeln!(f, "    {line}")?,
@@ -190,9 +190,9 @@ impl Render for Section {
                 @if !self.subject.is_empty() { p.note { (self.subject) } }
                 @for part in &self.parts {
                     @match part {
-                        Part::Facts(facts) => { dl { @for (word, text) in facts { dt { (word) } dd { (text) } } } },
+                        Part::Facts(facts) => { dl { @for (label, text) in facts { dt { (label) } dd { (text) } } } },
                         Part::Paragraph(text) => { p { (text) } },
-                        Part::List(points) => { ul { @for point in points { li { (point) } } } },
+                        Part::List(items) => { ul { @for item in items { li { (item) } } } },
                         Part::Warning(text) => { p.problem { (text) } },
                         Part::Command(line) => { pre { code { (line) } } },
                         Part::Table(table) => { (table) },

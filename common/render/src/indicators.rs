@@ -56,7 +56,7 @@ pub fn tiles(tiles: &[Tile]) -> Markup {
 }
 
 /// Renders a short status badge.
-pub fn badge(tone: Tone, words: &str) -> Markup {
+pub fn badge(tone: Tone, text: &str) -> Markup {
     let class = match tone {
         Tone::Plain => "badge",
         Tone::Busy => "badge busy",
@@ -64,14 +64,14 @@ pub fn badge(tone: Tone, words: &str) -> Markup {
         Tone::Waiting => "badge waits",
         Tone::Bad => "badge bad",
     };
-    html! { span class=(class) { (words) } }
+    html! { span class=(class) { (text) } }
 }
 
-/// Renders a labelled progress bar for the fraction `done / all`.
-pub fn progress(words: &str, done: f64, all: f64) -> Markup {
-    let share = if all > 0.0 && done > 0.0 { (done / all).min(1.0) } else { 0.0 };
+/// Renders a labelled progress bar for the fraction `done / total`.
+pub fn progress(caption: &str, done: f64, total: f64) -> Markup {
+    let share = if total > 0.0 && done > 0.0 { (done / total).min(1.0) } else { 0.0 };
     html! {
-        label.progress { span { (words) } progress max="1" value=(format!("{share:.3}")) {} }
+        label.progress { span { (caption) } progress max="1" value=(format!("{share:.3}")) {} }
     }
 }
 
@@ -79,7 +79,7 @@ pub fn progress(words: &str, done: f64, all: f64) -> Markup {
 pub fn steps(label: &str, steps: &[(&str, Step)]) -> Markup {
     html! {
         ol.steps aria-label=(label) {
-            @for (words, step) in steps {
+            @for (name, step) in steps {
                 @let (class, state_text) = match step {
                     Step::Done => ("done", "done"),
                     Step::Current => ("now", "now"),
@@ -87,7 +87,7 @@ pub fn steps(label: &str, steps: &[(&str, Step)]) -> Markup {
                     Step::Pending => ("ahead", "not reached"),
                 };
                 li class=(class) aria-current=[(*step == Step::Current).then_some("step")] {
-                    (words) " " small { (state_text) }
+                    (name) " " small { (state_text) }
                 }
             }
         }

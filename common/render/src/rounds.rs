@@ -30,7 +30,7 @@ pub fn point_after_round(round: u32, value: f64) -> (f64, Mark) {
     (f64::from(round), Mark::new(format!("after round {round}"), value, 3))
 }
 
-/// Charts the epsilon spent after each round, with the reservation as a reference line.
+/// Charts the cumulative epsilon spent after each round, with the reservation as a reference line.
 pub fn spent_chart(by_round: &[f64], reserved: f64) -> Chart {
     let (stride, last) = (by_round.len().div_ceil(MAX_POINTS).max(1), by_round.len());
     let is_drawn = |round: usize| round.is_multiple_of(stride) || [1, last].contains(&round);
@@ -54,7 +54,7 @@ pub fn held_out_chart(evaluations: &[MetricPoint], metric_name: &str) -> Chart {
     chart
 }
 
-/// Formats a value with the larger distance to its interval's ends as a plus-or-minus margin.
+/// Formats `value` with a plus-or-minus margin, which is the larger of its distances to `low` and `high`.
 pub fn format_with_margin(value: f64, low: f64, high: f64) -> String {
     let margin = (high - value).max(value - low);
     format!("{value:.4} \u{b1} {margin:.4}")
@@ -67,15 +67,15 @@ mod tests {
     #[test]
     fn charts_handle_zero_or_one_round() {
         assert_eq!(spent_chart(&[], 2.0).html("a") + &held_out_chart(&[], "AUC").html("a"), "");
-        let one = spent_chart(&[0.4], 2.0).html("a");
-        assert!(one.contains("spent: 0.400") && one.contains("2.000 reserved"), "{one}");
-        let reading = MetricPoint { round: 3, value: 0.7, low: 0.68, high: 0.75, released: false };
-        let one = held_out_chart(&[reading], "<AUC>").html("a");
+        let html = spent_chart(&[0.4], 2.0).html("a");
+        assert!(html.contains("spent: 0.400") && html.contains("2.000 reserved"), "{html}");
+        let evaluation = MetricPoint { round: 3, value: 0.7, low: 0.68, high: 0.75, released: false };
+        let html = held_out_chart(&[evaluation], "<AUC>").html("a");
         assert!(
-            one.contains("after round 3: 0.700, 95 % interval 0.680 to 0.750</title>"),
-            "{one}"
+            html.contains("after round 3: 0.700, 95 % interval 0.680 to 0.750</title>"),
+            "{html}"
         );
-        assert!(!one.contains("<AUC>") && !one.contains("NaN"), "{one}");
+        assert!(!html.contains("<AUC>") && !html.contains("NaN"), "{html}");
     }
 
     #[test]

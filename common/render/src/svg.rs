@@ -18,7 +18,8 @@ pub struct Scale {
 }
 
 impl Scale {
-    /// Creates a scale from a value range, widened if it is empty, to a coordinate range.
+    /// Creates a scale that maps `values`, a (low, high) range, to the coordinate range `pixels`. An empty value range
+    /// is widened to a length of 1.
     pub fn new(values: (f64, f64), pixels: (f64, f64)) -> Self {
         let (low, high) = values;
         let high = if high > low { high } else { low + 1.0 };
@@ -41,7 +42,7 @@ impl Scale {
         (first..=last).map(|i| i as f64 * step).collect()
     }
 
-    /// Returns the number of decimals needed to print the ticks for `count` exactly.
+    /// Returns the number of decimals needed to print the values of `ticks(count)` exactly.
     pub fn decimals(&self, count: usize) -> usize {
         let (low, high) = self.values;
         let step = nice_step((high - low) / count.max(1) as f64);

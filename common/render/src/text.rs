@@ -55,31 +55,31 @@ impl Text {
     }
 
     /// Splits the Markdown into unescaped spans, each with its style.
-    fn pieces(&self) -> Vec<(SpanStyle, String)> {
-        let (mut mark, mut pieces) = (SpanStyle::Plain, vec![(SpanStyle::Plain, String::new())]);
-        let mut letters = self.markdown.chars().peekable();
-        while let Some(letter) = letters.next() {
-            let toggled_style = match letter {
-                '*' if letters.next_if_eq(&'*').is_some() => Some(SpanStyle::Strong),
+    fn spans(&self) -> Vec<(SpanStyle, String)> {
+        let (mut style, mut spans) = (SpanStyle::Plain, vec![(SpanStyle::Plain, String::new())]);
+        let mut characters = self.markdown.chars().peekable();
+        while let Some(character) = characters.next() {
+            let toggled_style = match character {
+                '*' if characters.next_if_eq(&'*').is_some() => Some(SpanStyle::Strong),
                 '`' => Some(SpanStyle::Code),
                 _ => None,
             };
             if let Some(toggled_style) = toggled_style {
-                mark = if mark == toggled_style { SpanStyle::Plain } else { toggled_style };
-                pieces.push((mark, String::new()));
-            } else if let Some((_, text)) = pieces.last_mut() {
-                text.push(if letter == '\\' { letters.next().unwrap_or(letter) } else { letter });
+                style = if style == toggled_style { SpanStyle::Plain } else { toggled_style };
+                spans.push((style, String::new()));
+            } else if let Some((_, text)) = spans.last_mut() {
+                text.push(if character == '\\' { characters.next().unwrap_or(character) } else { character });
             }
         }
         let unescape = |text: String| text.replace("&lt;", "<").replace("&amp;", "&");
-        pieces.into_iter().map(|(mark, text)| (mark, unescape(text))).collect()
+        spans.into_iter().map(|(style, text)| (style, unescape(text))).collect()
     }
 }
 
 /// Formats the text as one terminal line, with bold spans in upper case.
 impl fmt::Display for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.pieces().iter().try_for_each(|(mark, text)| match mark {
+        self.spans().iter().try_for_each(|(style, text)| match style {
             SpanStyle::Plain => f.write_str(&printable(text)),
             SpanStyle::Strong => f.write_str(&printable(&text.to_uppercase())),
             SpanStyle::Code => write!(f, "`{}`", printable(text)),
@@ -91,8 +91,8 @@ impl fmt::Display for Text {
 impl Render for Text {
     fn render(&self) -> Markup {
         let text = html! {
-            @for (mark, text) in self.pieces() {
-                @match mark {
+            @for (style, text) in self.spans() {
+                @match style {
                     SpanStyle::Plain => { (text) },
                     SpanStyle::Strong => { strong { (text) } },
                     SpanStyle::Code => { code { (text) } },
@@ -109,12 +109,12 @@ impl Render for Text {
 /// Escapes text so that it is not interpreted as Markdown or HTML.
 pub fn escape_markdown(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter {
+    for character in text.chars() {
+        match character {
             '<' => out.push_str("&lt;"),
             '&' => out.push_str("&amp;"),
-            '|' | '`' | '*' | '_' | '#' | '[' | ']' | '\\' | '~' => out.extend(['\\', letter]),
-            letter => out.push(letter),
+            '|' | '`' | '*' | '_' | '#' | '[' | ']' | '\\' | '~' => out.extend(['\\', character]),
+            character => out.push(character),
         }
     }
     out

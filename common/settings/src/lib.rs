@@ -71,7 +71,8 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, Settings
     })
 }
 
-/// Parses untyped TOML. Dates become strings, because users often omit the quotation marks.
+/// Parses untyped TOML. TOML dates become strings, because settings expect dates as strings and users often omit the
+/// quotation marks.
 fn parse_table(text: &str) -> Result<Table, SettingsError> {
     let syntax_error = |error| SettingsError {
         mistakes: vec![parser_mistake(text, &error)],
@@ -153,11 +154,11 @@ fn add_typo_suggestion(message: &str) -> String {
     if message.starts_with(EXPECTED_ARRAY_MESSAGE) {
         return "this section can be repeated, so its name needs two pairs of brackets, like [[this]]".into();
     }
-    let what = ["unknown field", "unknown variant"].into_iter().find(|w| message.starts_with(w));
+    let error_kind = ["unknown field", "unknown variant"].into_iter().find(|w| message.starts_with(w));
     let mut quoted = message.split('`').skip(1).step_by(2);
-    let suggestion = what.zip(quoted.next()).and_then(|(what, word)| {
+    let suggestion = error_kind.zip(quoted.next()).and_then(|(error_kind, word)| {
         let suggestion = nearest(word, quoted)?;
-        Some(format!("{what} `{word}`, did you mean `{suggestion}`?"))
+        Some(format!("{error_kind} `{word}`, did you mean `{suggestion}`?"))
     });
     suggestion.unwrap_or_else(|| message.to_owned())
 }

@@ -3,9 +3,9 @@
 /// In names shorter than this, a single edit often produces an unrelated word.
 const SHORT_NAME_LENGTH: usize = 4;
 
-/// Returns the candidate with the smallest case-insensitive edit distance from `wanted`, if it is a plausible typo:
-/// within one edit or a third of the longer name. For short names the first letter must match, because it is rarely
-/// mistyped.
+/// Returns the candidate with the smallest case-insensitive edit distance from `wanted`, if it is a plausible typo: the
+/// distance is at most 1, or at most a third of the longer name's length. For short names the first letter must match,
+/// because it is rarely mistyped.
 pub fn nearest<'a>(wanted: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let wanted = wanted.to_lowercase();
     let edits =

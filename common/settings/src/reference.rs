@@ -62,23 +62,24 @@ impl<'a> Page<'a> {
         if let Some(text) = description(schema).filter(|_| !path.is_empty()) {
             let _ = writeln!(out, "{}\n", to_single_line(text));
         }
-        let inner = match form {
+        let table_path = match form {
             SectionForm::Named => format!("{path}.NAME"),
             SectionForm::Table | SectionForm::Array => path.to_owned(),
         };
         match tagged_variants(schema) {
-            Some(kinds) => {
-                for kind in kinds {
-                    let text = description(kind.schema).map(to_single_line).unwrap_or_default();
-                    let _ = writeln!(out, "**`{} = \"{}\"`** {text}\n", kind.tag, kind.value);
-                    self.write_table(out, &inner, kind.schema, Some(kind.tag));
+            Some(variants) => {
+                for variant in variants {
+                    let text = description(variant.schema).map(to_single_line).unwrap_or_default();
+                    let _ = writeln!(out, "**`{} = \"{}\"`** {text}\n", variant.tag, variant.value);
+                    self.write_table(out, &table_path, variant.schema, Some(variant.tag));
                 }
             }
-            None => self.write_table(out, &inner, schema, None),
+            None => self.write_table(out, &table_path, schema, None),
         }
     }
 
-    /// Writes the table of a section's settings, followed by its subsections.
+    /// Writes the table of a section's settings, followed by its subsections. The setting named `tag`, which selects an
+    /// enum's variant, is omitted.
     fn write_table(&self, out: &mut String, path: &str, schema: &'a Value, tag: Option<&str>) {
         let no_properties = Map::new();
         let settings =
@@ -228,13 +229,13 @@ fn description(schema: &Value) -> Option<&str> {
 
 /// Returns the variants of an internally tagged enum.
 pub(crate) fn tagged_variants(schema: &Value) -> Option<Vec<TaggedVariant<'_>>> {
-    let kind = |schema| {
+    let as_variant = |schema| {
         let settings = Value::as_object(Value::get(schema, "properties")?)?;
         let (tag, value) =
             settings.iter().find_map(|(name, s)| Some((name, s.get("const")?.as_str()?)))?;
         Some(TaggedVariant { tag, value, schema })
     };
-    schema.get("oneOf")?.as_array()?.iter().map(kind).collect()
+    schema.get("oneOf")?.as_array()?.iter().map(as_variant).collect()
 }
 
 /// Returns the values and descriptions of a string enum.
@@ -244,10 +245,10 @@ pub(crate) fn choices(schema: &Value) -> Vec<(&str, Option<&str>)> {
         words.into_iter().flatten().filter_map(|w| Some((w.as_str()?, None)))
     };
     let mut found: Vec<_> = listed(schema).collect();
-    for one in schema.get("oneOf").and_then(Value::as_array).into_iter().flatten() {
-        match one.get("const").and_then(Value::as_str) {
-            Some(word) => found.push((word, description(one))),
-            None => found.extend(listed(one)),
+    for variant in schema.get("oneOf").and_then(Value::as_array).into_iter().flatten() {
+        match variant.get("const").and_then(Value::as_str) {
+            Some(word) => found.push((word, description(variant))),
+            None => found.extend(listed(variant)),
         }
     }
     found
@@ -353,6 +354,7 @@ mod tests {
         0.1
     }
 
+    /// The doc comments of the types above are test input: they become the descriptions in the reference.
     #[test]
     fn reference_lists_settings_sections_defaults_and_variants() {
         let text = markdown::<Sample>(3);

@@ -9,7 +9,8 @@ use super::Mistake;
 use crate::nearest::nearest;
 use crate::reference::{TaggedVariant, choices, json_type, resolve, tagged_variants};
 
-/// Accepted aliases, which schemas do not list: alternative spellings, and names from earlier releases.
+/// The accepted (alias, canonical name) pairs. Schemas do not list aliases, which are alternative spellings, and names
+/// from earlier releases.
 const ALIASES: [(&str, &str); 5] = [
     ("answer", "column"),
     ("defense", "defence"),
@@ -48,11 +49,11 @@ impl<'a> SchemaChecker<'a> {
 
     fn check_value(&mut self, path: &str, schema: &'a Value, value: &mut toml::Value) {
         let schema = resolve(self.definitions, schema);
-        if let Some(kinds) = tagged_variants(schema) {
+        if let Some(variants) = tagged_variants(schema) {
             match value {
-                toml::Value::Table(table) => self.check_tagged(path, &kinds, table),
+                toml::Value::Table(table) => self.check_tagged(path, &variants, table),
                 other => {
-                    let example_text = kinds.first().map(example).unwrap_or_default();
+                    let example_text = variants.first().map(example).unwrap_or_default();
                     self.report_unrepaired(
                         path.to_owned(),
                         type_mismatch(other, "object") + &example_text,
@@ -104,12 +105,12 @@ impl<'a> SchemaChecker<'a> {
         }
     }
 
-    /// Checks a section whose fields depend on a tag, as a model's depend on its family.
-    fn check_tagged(&mut self, path: &str, kinds: &[TaggedVariant<'a>], table: &mut toml::Table) {
-        let Some(tag) = kinds.first().map(|kind| kind.tag) else { return };
+    /// Checks a section whose fields depend on a tag, as the fields of `[model]` depend on `family`.
+    fn check_tagged(&mut self, path: &str, variants: &[TaggedVariant<'a>], table: &mut toml::Table) {
+        let Some(tag) = variants.first().map(|variant| variant.tag) else { return };
         if !table.contains_key(tag) {
             let known =
-                |key: &str| kinds.iter().any(|kind| field_names(kind.schema).any(|s| s == key));
+                |key: &str| variants.iter().any(|variant| field_names(variant.schema).any(|s| s == key));
             let typo = table.keys().find(|key| !known(key) && nearest(key, [tag]).is_some());
             if let Some(typo) = typo.cloned() {
                 self.report(
@@ -121,18 +122,18 @@ impl<'a> SchemaChecker<'a> {
                 }
             }
         }
-        let allowed_values: Vec<&str> = kinds.iter().map(|kind| kind.value).collect();
+        let allowed_values: Vec<&str> = variants.iter().map(|variant| variant.value).collect();
         let field = child_path(path, tag);
-        let Some(word) = table.get_mut(tag) else {
+        let Some(tag_value) = table.get_mut(tag) else {
             let problem =
                 format!("missing field `{tag}`, one of {}", format_names(&allowed_values));
             self.report_unrepaired(field, problem);
             return;
         };
-        self.check_choice(&field, &allowed_values, word);
-        let word = table.get(tag).and_then(toml::Value::as_str);
-        let kind = word.and_then(|word| kinds.iter().find(|kind| kind.value == word));
-        if let Some(schema) = kind.map(|kind| kind.schema) {
+        self.check_choice(&field, &allowed_values, tag_value);
+        let tag_value = table.get(tag).and_then(toml::Value::as_str);
+        let variant = tag_value.and_then(|tag_value| variants.iter().find(|variant| variant.value == tag_value));
+        if let Some(schema) = variant.map(|variant| variant.schema) {
             self.check_table(path, schema, table);
         }
     }
@@ -226,11 +227,11 @@ fn field_names(schema: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// Builds an example of a variant with placeholders for its required fields.
-fn example(kind: &TaggedVariant<'_>) -> String {
-    let required = kind.schema.get("required").and_then(Value::as_array).into_iter().flatten();
-    let others = required.filter_map(Value::as_str).filter(|name| *name != kind.tag);
+fn example(variant: &TaggedVariant<'_>) -> String {
+    let required = variant.schema.get("required").and_then(Value::as_array).into_iter().flatten();
+    let others = required.filter_map(Value::as_str).filter(|name| *name != variant.tag);
     let others: String = others.map(|name| format!(", {name} = ..")).collect();
-    format!(", like {{ {} = {:?}{others} }}", kind.tag, kind.value)
+    format!(", like {{ {} = {:?}{others} }}", variant.tag, variant.value)
 }
 
 /// Returns the canonical name for which `word` is an alias.

@@ -16,9 +16,9 @@ use crate::{Mistake, SettingsError, WHOLE_FILE, add_typo_suggestion, diagnose, p
 /// # Errors
 /// All structural errors of the file.
 pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, SettingsError> {
-    from_text(text).or_else(|first| {
-        let check = |rest: &Table| from_table::<T>(rest).err();
-        Err(diagnose(parse_table(text)?, &schemars::schema_for!(T), first, &check))
+    from_text(text).or_else(|first_mistake| {
+        let check = |repaired: &Table| from_table::<T>(repaired).err();
+        Err(diagnose(parse_table(text)?, &schemars::schema_for!(T), first_mistake, &check))
     })
 }
 

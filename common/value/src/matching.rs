@@ -45,7 +45,7 @@ pub struct ValueIndex {
     exact: HashMap<Box<[u8]>, u32>,
     /// By canonical key: the index, and whether the listed spelling is canonical. `None` if the key is ambiguous.
     normalized: HashMap<String, Option<(u32, bool)>>,
-    /// The indices of false and true, if the list is boolean or contains only true.
+    /// The indices of false and true, if the listed values are booleans or the only listed value means true.
     booleans: (Option<u32>, Option<u32>),
 }
 
@@ -85,12 +85,12 @@ impl ValueIndex {
             unique_boolean_index(wanted, |_| true)
                 .or_else(|| unique_boolean_index(wanted, is_yes_or_no))
         };
-        let has_words = || listed.exact.keys().filter(|text| is_yes_or_no(text)).count() == 2;
+        let has_two_boolean_words = || listed.exact.keys().filter(|text| is_yes_or_no(text)).count() == 2;
         // A single true value counts as boolean. A single false value does not, because `f` often means female.
         listed.booleans = match (listed.exact.len(), boolean_index(false), boolean_index(true)) {
             (2, no @ Some(_), yes @ Some(_)) | (1, no @ None, yes) => (no, yes),
-            // A three-valued list: yes, no and unknown.
-            (_, no @ Some(_), yes @ Some(_)) if has_words() => (no, yes),
+            // A list with yes, no and further values, such as unknown.
+            (_, no @ Some(_), yes @ Some(_)) if has_two_boolean_words() => (no, yes),
             _ => (None, None),
         };
         listed
@@ -124,6 +124,7 @@ pub fn canonical_key(text: &str) -> String {
         Some(number) => (number + 0.0).to_string(),
         None => match (parse_moment(text), parse_time_of_day(text)) {
             (Some(moment), _) => moment.to_string(),
+            // The NUL prefix keeps the key of a time of day distinct from that of a number.
             (_, Some(seconds)) => format!("\0{seconds}"),
             _ => fold(text),
         },

@@ -27,16 +27,18 @@ const CURRENCY_ALIASES: [(&str, &str); 11] = [
 
 /// Returns the currency that an amount specifies, if any.
 pub fn currency(text: &str) -> Option<&str> {
-    let may_be_currency_char = |letter: char| {
-        !letter.is_ascii_digit() && !" .,'()+-\u{2212}\u{2019}\u{a0}\u{202f}".contains(letter)
+    let may_be_currency_char = |character: char| {
+        // The escapes are the minus sign, the typographic apostrophe and two no-break spaces.
+        !character.is_ascii_digit() && !" .,'()+-\u{2212}\u{2019}\u{a0}\u{202f}".contains(character)
     };
     let (first, last) = (text.find(may_be_currency_char)?, text.rfind(may_be_currency_char)?);
     let end = last + text.get(last..)?.chars().next()?.len_utf8();
     let name = text.get(first..end)?;
+    // Include a following dot if it belongs to an abbreviation such as `Rs.`.
     let dotted =
         text.get(first..=end).filter(|name| name.ends_with('.') && CURRENCIES.contains(name));
     let name = dotted.unwrap_or(name);
-    let is_known_currency = CURRENCIES.contains(&name) || name.chars().all(is_currency);
+    let is_known_currency = CURRENCIES.contains(&name) || name.chars().all(is_currency_symbol);
     is_known_currency.then(|| {
         CURRENCY_ALIASES
             .iter()
@@ -55,27 +57,27 @@ pub(crate) fn strip_accounting_notation(text: &str) -> Option<(f64, String)> {
     let mut parser = AmountParser { text, signs: 0, is_negative: false };
     let (has_leading_sign, has_trailing_sign) =
         (parser.take_leading_sign(), parser.take_trailing_sign());
-    let currency = parser.take_currency();
+    let has_currency = parser.take_currency();
     let has_parentheses = parser.take_parentheses();
-    let currency = currency || parser.take_currency();
+    let has_currency = has_currency || parser.take_currency();
     let has_inner_sign = parser.take_leading_sign() || parser.take_trailing_sign();
     if parser.signs > 1
         || !parser.text.starts_with(|first: char| first.is_ascii_digit() || first == '.')
     {
         return None;
     }
-    let number = convert_fortran_exponent(parser.text);
-    if !(currency
+    let fortran_number = convert_fortran_exponent(parser.text);
+    if !(has_currency
         || has_parentheses
         || has_leading_sign
         || has_trailing_sign
         || has_inner_sign
-        || number.is_some())
+        || fortran_number.is_some())
     {
         return None;
     }
     let sign = if parser.is_negative { -1.0 } else { 1.0 };
-    Some((sign, number.unwrap_or_else(|| parser.text.to_owned())))
+    Some((sign, fortran_number.unwrap_or_else(|| parser.text.to_owned())))
 }
 
 /// The unparsed part of an amount, and the signs found so far.
@@ -126,18 +128,18 @@ impl<'a> AmountParser<'a> {
             || CURRENCIES.iter().find_map(|name| text.strip_prefix(name).filter(is_word_end));
         let strip_trailing_code =
             || CURRENCIES.iter().find_map(|name| text.strip_suffix(name).filter(is_word_start));
-        let found = text.strip_prefix(is_currency).or_else(|| text.strip_suffix(is_currency));
+        let found = text.strip_prefix(is_currency_symbol).or_else(|| text.strip_suffix(is_currency_symbol));
         self.take(found.or_else(strip_leading_code).or_else(strip_trailing_code))
     }
 }
 
 /// Whether a character is a currency symbol in Latin-1 or Unicode's currency block.
-fn is_currency(letter: char) -> bool {
-    matches!(letter, '$' | '\u{a2}'..='\u{a5}' | '\u{20a0}'..='\u{20cf}')
+fn is_currency_symbol(character: char) -> bool {
+    matches!(character, '$' | '\u{a2}'..='\u{a5}' | '\u{20a0}'..='\u{20cf}')
 }
 
 /// Converts a Fortran exponent, as in `1.5D+02`, to `E` notation. A decimal separator is required, because the text may
-/// otherwise be a code.
+/// otherwise be a category code, such as `12D4`.
 fn convert_fortran_exponent(text: &str) -> Option<String> {
     let (number, exponent) = text.split_once(['D', 'd'])?;
     let digits = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);

@@ -14,8 +14,8 @@ pub fn normalize_nfkc(text: &str) -> Cow<'_, str> {
 }
 
 /// Whether a character is invisible: a byte order mark, a zero-width space, or NUL padding from a fixed-width field.
-fn is_invisible(letter: char) -> bool {
-    matches!(letter, '\0' | '\u{feff}' | '\u{200b}')
+fn is_invisible(character: char) -> bool {
+    matches!(character, '\0' | '\u{feff}' | '\u{200b}')
 }
 
 /// Whether two texts are equal after NFKC normalisation and removal of invisible characters.
@@ -28,22 +28,22 @@ pub(crate) fn look_alike(one: &str, other: &str) -> bool {
 pub fn fold(text: &str) -> String {
     let normal = normalize_nfkc(text);
     let (mut folded, mut has_pending_space) = (String::with_capacity(normal.len()), false);
-    for letter in normal.chars() {
-        let letter = match letter {
+    for character in normal.chars() {
+        let character = match character {
             '\u{2018}' | '\u{2019}' => '\'',
             '\u{201c}' | '\u{201d}' => '"',
             '\u{2010}'..='\u{2015}' | '\u{2212}' => '-',
-            letter if is_invisible(letter) => continue,
+            character if is_invisible(character) => continue,
             other => other,
         };
-        if letter.is_whitespace() {
+        if character.is_whitespace() {
             has_pending_space = !folded.is_empty();
             continue;
         }
         if std::mem::take(&mut has_pending_space) {
             folded.push(' ');
         }
-        folded.extend(letter.to_lowercase());
+        folded.extend(character.to_lowercase());
     }
     folded
 }
@@ -56,8 +56,8 @@ pub fn unaccented(text: &str) -> String {
         return folded;
     }
     let mut plain = String::with_capacity(folded.len());
-    for letter in DecomposingNormalizerBorrowed::new_nfd().normalize(&folded).chars() {
-        match letter {
+    for character in DecomposingNormalizerBorrowed::new_nfd().normalize(&folded).chars() {
+        match character {
             // Drop the combining accents that decomposition has separated.
             '\u{300}'..='\u{36f}' => {}
             'ß' => plain.push_str("ss"),

@@ -1,8 +1,8 @@
 //! Parses numbers as people and spreadsheets write them.
 //!
 //! Without context, only unambiguous text is a number. `1,234.50` and `12 %` are unambiguous, but `1,234` depends on
-//! the column's decimal separator, which the caller must determine. Use [`parse`] where the text may be a code, and
-//! [`parse_amount`] in a numeric column, where `$5` and `(5)` are also numbers.
+//! the column's decimal separator, which the caller must determine. Use [`parse`] where the text may be a category
+//! code, and [`parse_amount`] in a numeric column, where `$5` and `(5)` are also numbers.
 
 use std::borrow::Cow;
 
@@ -80,8 +80,8 @@ fn normalize(text: &str) -> Cow<'_, str> {
 }
 
 /// Whether a character is a superscript, subscript or circled character.
-fn is_footnote_mark(letter: char) -> bool {
-    matches!(letter, '\u{2070}'..='\u{209f}' | '\u{2460}'..='\u{24ff}')
+fn is_footnote_mark(character: char) -> bool {
+    matches!(character, '\u{2070}'..='\u{209f}' | '\u{2460}'..='\u{24ff}')
 }
 
 /// The separator convention that a number implies for its column.
@@ -109,17 +109,17 @@ pub fn detect_format(text: &[u8]) -> NumberFormat {
     match format_of(&text) {
         NumberFormat::None => money::strip_accounting_notation(&text)
             .map_or(NumberFormat::None, |(_, number)| format_of(&number)),
-        shape => shape,
+        detected => detected,
     }
 }
 
 /// Determines the separator conventions in which the digit grouping of `text` is valid.
 fn separator_format(text: &str) -> NumberFormat {
     let digits = text.trim_start_matches(['-', '+']);
-    let exponent = |at: &usize| {
+    let starts_exponent = |at: &usize| {
         digits.get(*at..).is_some_and(|rest| parse_finite(&format!("1{rest}")).is_some())
     };
-    let end = digits.find(['e', 'E']).filter(exponent).unwrap_or(digits.len());
+    let end = digits.find(['e', 'E']).filter(starts_exponent).unwrap_or(digits.len());
     let digits = digits.split_at(end).0;
     if !digits.bytes().all(|b| b.is_ascii_digit() || matches!(b, b',' | b'.' | b' ' | b'\'')) {
         return NumberFormat::None;

@@ -1,7 +1,7 @@
 //! Merges the category lists of several agencies' dataset cards or tables.
 //!
-//! `male`, `Male` and `MALE` are one value, as are `1`, `01` and `1.0`, unless the lists themselves distinguish them.
-//! Adding a list with different spellings does not change the other lists' values.
+//! `male`, `Male` and `MALE` are one value, as are `1`, `01` and `1.0`, unless the lists themselves distinguish them. A
+//! list that merely spells the same values differently adds no values to the result.
 
 use std::collections::HashMap;
 
@@ -11,13 +11,14 @@ use crate::normalization::look_alike;
 /// The spellings of one value.
 #[derive(Default)]
 struct ValueSpellings<'a> {
-    /// In order of appearance: each spelling, the number of lists that contain it, and the last such list.
+    /// In order of appearance: each spelling, the number of lists that contain it, and the one-based index of the last
+    /// such list.
     spellings: Vec<(&'a str, usize, usize)>,
     /// The number of lists that contain this value. `lists_with_several` counts those that contain several spellings of
     /// it.
     lists: usize,
     lists_with_several: usize,
-    /// The last list seen, and the number of spellings in it.
+    /// The one-based index of the last list that contained this value, and the number of its spellings in that list.
     last: (usize, usize),
 }
 
@@ -39,7 +40,7 @@ impl<'a> ValueSpellings<'a> {
     fn are_distinct(&self) -> bool {
         match self.spellings.first() {
             // 01001 and 1001 in one list are different codes. People do mix `male` and `Male` in a column, so text
-            // spellings are distinct only if every list has several.
+            // spellings are distinct only if every list that contains the value has several spellings of it.
             Some((text, ..)) if exact_number(text).is_some() => self.lists_with_several > 0,
             _ => self.lists_with_several == self.lists,
         }
@@ -50,13 +51,14 @@ impl<'a> ValueSpellings<'a> {
 /// in which case 1 is true even if no agency has a 0.
 fn find_booleans<'a>(list: &[&'a str], all_boolean: bool) -> [Option<&'a str>; 2] {
     let is_pair = list.len() == 2;
-    // `y` and `n` together are boolean even beside `unknown`. Compass points have `n` but no `y`.
+    // `y` and `n` together are boolean even if the list has up to two other values, such as `unknown`. Both letters are
+    // required, because a list of compass points has `n` too.
     let has_letter = |letter: &str| list.iter().any(|text| text.eq_ignore_ascii_case(letter));
-    let has_letters = list.len() <= 4 && has_letter("y") && has_letter("n");
+    let has_y_and_n = list.len() <= 4 && has_letter("y") && has_letter("n");
     let denotes_boolean = |text: &str, wanted: bool| {
         // `f` and `t` count as booleans only in a list of two values, because `f` often means female.
         let is_word = match text.len() {
-            1 if matches!(text, "y" | "Y" | "n" | "N") => all_boolean || has_letters,
+            1 if matches!(text, "y" | "Y" | "n" | "N") => all_boolean || has_y_and_n,
             1 => all_boolean && !matches!(text, "f" | "F" | "t" | "T"),
             _ => is_yes_or_no(text.as_bytes()),
         };
@@ -87,7 +89,7 @@ pub fn merge_value_lists<'a, L: IntoIterator<Item = &'a str>>(
     // If no list spells a boolean as a word, 0 and 1 stay numbers.
     let has_words = booleans.iter().flatten().flatten().any(|text| exact_number(text).is_none());
     let (mut index_by_key, mut values) = (HashMap::new(), Vec::<ValueSpellings<'a>>::new());
-    for (number, (list, booleans)) in (1..).zip(lists.iter().zip(&booleans)) {
+    for (list_number, (list, booleans)) in (1..).zip(lists.iter().zip(&booleans)) {
         for text in list {
             // The NUL prefix keeps the keys of booleans distinct from those of ordinary text.
             let key = match booleans.iter().position(|found| has_words && *found == Some(*text)) {
@@ -100,7 +102,7 @@ pub fn merge_value_lists<'a, L: IntoIterator<Item = &'a str>>(
                 values.len() - 1
             });
             if let Some(value) = values.get_mut(index) {
-                value.add(text, number);
+                value.add(text, list_number);
             }
         }
     }

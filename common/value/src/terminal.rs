@@ -2,14 +2,14 @@
 
 /// Whether a character is safe to display. Control, bidirectional and invisible characters are not, because they can
 /// disguise a terminal or log line.
-pub fn is_printable(letter: char) -> bool {
-    let is_invisible_or_bidi = matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
-    !letter.is_control() && !is_invisible_or_bidi
+pub fn is_printable(character: char) -> bool {
+    let is_invisible_or_bidi = matches!(character, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
+    !character.is_control() && !is_invisible_or_bidi
 }
 
 /// Replaces every character that is not [`is_printable`] with a space, which yields a single line.
 pub fn printable(text: &str) -> String {
-    text.replace(|letter: char| !is_printable(letter), " ")
+    text.replace(|character: char| !is_printable(character), " ")
 }
 
 /// Formats rows as lines, with numeric columns right-aligned and the others left-aligned.

@@ -1,4 +1,4 @@
-//! Benchmarks Tributary's and opendp's samplers; a throughput of 1 Melem/s is 1000 ns a sample.
+//! Benchmarks Tributary's and opendp's samplers; a throughput of 1 Melem/s is 1000 ns per sample.
 #![allow(missing_docs)]
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};

@@ -12,16 +12,17 @@ use opendp::measures::ZeroConcentratedDivergence;
 use opendp::metrics::{AbsoluteDistance, L2Distance};
 use opendp::traits::samplers::sample_discrete_gaussian;
 
-/// `n` samples of opendp's discrete Gaussian with parameter `sigma`, taken exactly.
+/// Draws `n` samples from opendp's discrete Gaussian with parameter `sigma`, which is converted to a rational number
+/// without rounding.
 ///
 /// # Errors
 /// If `sigma` is not a finite number, or if opendp fails.
 pub fn samples(sigma: f64, n: usize) -> Fallible<Vec<i64>> {
-    let scale = RBig::try_from(sigma).map_err(|_| refused("sigma is not finite"))?;
+    let scale = RBig::try_from(sigma).map_err(|_| opendp_error("sigma is not finite"))?;
     (0..n)
         .map(|_| {
             let sample = sample_discrete_gaussian(scale.clone())?;
-            i64::try_from(sample).map_err(|_| refused("a sample beyond 64 bits"))
+            i64::try_from(sample).map_err(|_| opendp_error("a sample does not fit in 64 bits"))
         })
         .collect()
 }
@@ -34,7 +35,8 @@ pub type Gaussian = Measurement<
     Vec<i64>,
 >;
 
-/// opendp's measurement that adds discrete Gaussian noise to a vector, as its users call it.
+/// Builds the measurement (opendp's term for a mechanism) that adds discrete Gaussian noise to a vector. This is the
+/// API that opendp's users normally call, rather than the bare sampler.
 ///
 /// # Errors
 /// If opendp fails.
@@ -57,7 +59,7 @@ pub fn epsilon(sigma: f64, delta: f64) -> Fallible<f64> {
 }
 
 /// Builds an opendp error with this message.
-fn refused(message: &str) -> Error {
+fn opendp_error(message: &str) -> Error {
     let mut error = Error::from(ErrorVariant::FailedFunction);
     error.message = Some(message.to_owned());
     error

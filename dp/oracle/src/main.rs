@@ -17,29 +17,29 @@ const SIGMAS: [f64; 6] = [3.0, 10.0, 100.0, 1000.0, 1e4, 1e5];
 /// The size of a benchmark run.
 struct Effort {
     /// Samples per repetition from Tributary's sampler: a model-sized vector.
-    ours: usize,
+    tributary_samples: usize,
     /// Samples per repetition from opendp's sampler.
-    theirs: usize,
+    opendp_samples: usize,
     /// Number of timed repetitions after one warm-up.
     repeats: usize,
 }
 
-const FULL: Effort = Effort { ours: 4_000_000, theirs: 20_000, repeats: 9 };
-const QUICK: Effort = Effort { ours: 1_000_000, theirs: 4_000, repeats: 5 };
+const FULL: Effort = Effort { tributary_samples: 4_000_000, opendp_samples: 20_000, repeats: 9 };
+const QUICK: Effort = Effort { tributary_samples: 1_000_000, opendp_samples: 4_000, repeats: 5 };
 
 fn main() -> ExitCode {
-    let (mut effort, mut whole) = (FULL, false);
+    let (mut effort, mut with_measurement) = (FULL, false);
     for argument in std::env::args().skip(1) {
         match argument.as_str() {
             "--quick" => effort = QUICK,
-            "--measurement" => whole = true,
+            "--measurement" => with_measurement = true,
             other => {
                 eprintln!("unknown argument {other}; usage: dp-bench [--quick] [--measurement]");
                 return ExitCode::from(2);
             }
         }
     }
-    match measure(&effort, whole) {
+    match measure(&effort, with_measurement) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error}");
@@ -48,31 +48,31 @@ fn main() -> ExitCode {
     }
 }
 
-/// Times both samplers at every sigma. With `whole`, also times opendp's complete measurement API.
-fn measure(effort: &Effort, whole: bool) -> Result<(), String> {
+/// Times both samplers at every sigma. With `with_measurement`, also times opendp's complete measurement API.
+fn measure(effort: &Effort, with_measurement: bool) -> Result<(), String> {
     let mut rng = SecretRng::from_os().map_err(|e| e.to_string())?;
-    let mut values = vec![0_i64; effort.ours];
+    let mut values = vec![0_i64; effort.tributary_samples];
     for sigma in SIGMAS {
         let sampler = DiscreteGaussian::new(sigma).map_err(|e| e.to_string())?;
-        let times = timed(effort.repeats, effort.ours, || {
+        let times = timed(effort.repeats, effort.tributary_samples, || {
             sampler.add_noise(black_box(&mut values), &mut rng);
             Ok(())
         })?;
-        print("discrete_gaussian", sigma, effort.ours, &times);
+        print("discrete_gaussian", sigma, effort.tributary_samples, &times);
     }
     for sigma in SIGMAS {
-        let times = timed(effort.repeats, effort.theirs, || {
-            black_box(samples(sigma, effort.theirs)).map(drop).map_err(|e| e.to_string())
+        let times = timed(effort.repeats, effort.opendp_samples, || {
+            black_box(samples(sigma, effort.opendp_samples)).map(drop).map_err(|e| e.to_string())
         })?;
-        print("opendp", sigma, effort.theirs, &times);
+        print("opendp", sigma, effort.opendp_samples, &times);
     }
-    let zeros = vec![0_i64; effort.theirs];
-    for sigma in SIGMAS.into_iter().filter(|_| whole) {
+    let zeros = vec![0_i64; effort.opendp_samples];
+    for sigma in SIGMAS.into_iter().filter(|_| with_measurement) {
         let release = measurement(sigma).map_err(|e| e.to_string())?;
-        let times = timed(effort.repeats, effort.theirs, || {
+        let times = timed(effort.repeats, effort.opendp_samples, || {
             black_box(release.invoke(&zeros)).map(drop).map_err(|e| e.to_string())
         })?;
-        print("opendp_measurement", sigma, effort.theirs, &times);
+        print("opendp_measurement", sigma, effort.opendp_samples, &times);
     }
     Ok(())
 }

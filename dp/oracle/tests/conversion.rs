@@ -1,5 +1,5 @@
-//! Compares the conversion from zCDP to (epsilon, delta). opendp optimises over all real orders, and Tributary over its
-//! fixed integer orders.
+//! Compares the conversion from zCDP to (epsilon, delta). opendp optimises over all real Rényi orders, and Tributary
+//! over its fixed integer orders.
 
 use tributary_dp::{epsilon, subsampled_gaussian};
 
@@ -21,8 +21,8 @@ fn never_below_opendp_and_close_to_it() {
             (ours(sigma, delta), tributary_dp_oracle::epsilon(sigma, delta).unwrap());
         assert!(ours >= theirs * (1.0 - 1e-9), "sigma {sigma}, delta {delta}: {ours} < {theirs}");
         // The maximum allowed ratio of Tributary's epsilon to opendp's.
-        let most = if sigma < 1.0 { 1.05 } else { 1.02 };
-        assert!(ours <= theirs * most, "sigma {sigma}, delta {delta}: {ours}, opendp {theirs}");
+        let max_ratio = if sigma < 1.0 { 1.05 } else { 1.02 };
+        assert!(ours <= theirs * max_ratio, "sigma {sigma}, delta {delta}: {ours}, opendp {theirs}");
     }
 }
 

@@ -56,7 +56,7 @@ type ModificationTimes = [Option<SystemTime>; 2];
 impl ReloadingCertificate {
     fn load(certificate: PathBuf, key: PathBuf) -> Result<Self, String> {
         let modified_at = modification_times(&certificate, &key);
-        let pair = Arc::new(pair(&certificate, &key)?);
+        let pair = Arc::new(load_pair(&certificate, &key)?);
         let newest =
             Mutex::new(LoadedCertificate { pair, modified_at, checked_at: Instant::now() });
         Ok(Self { certificate, key, newest })
@@ -71,7 +71,7 @@ impl ReloadingCertificate {
         newest.checked_at = now;
         let modified_at = modification_times(&self.certificate, &self.key);
         if modified_at != newest.modified_at {
-            match pair(&self.certificate, &self.key) {
+            match load_pair(&self.certificate, &self.key) {
                 Ok(pair) => {
                     tracing::info!("the web server loaded a new TLS certificate");
                     (newest.pair, newest.modified_at) = (Arc::new(pair), modified_at);
@@ -106,7 +106,7 @@ fn modification_times(certificate: &Path, key: &Path) -> ModificationTimes {
 }
 
 /// Loads the certificate chain and its private key, and checks that they match.
-fn pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
+fn load_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
     let chain = read_certificates(certificate)?;
     // Do not check the key's permissions: the renewal tool sets them, and often allows a group to read it.
     let pem = Zeroizing::new(tributary_files::read_text(key).map_err(|error| error.to_string())?);
@@ -123,19 +123,20 @@ fn pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
 pub(super) mod tests {
     use super::*;
 
-    /// Writes a self-signed certificate and its key, with `second` as their modification time.
-    pub(in crate::web) fn write(folder: &Path, second: u64) -> (PathBuf, PathBuf) {
+    /// Writes a self-signed certificate and its key, with `modified_at` (in Unix seconds) as their modification time.
+    /// Returns the certificate's path and the key's path.
+    pub(in crate::web) fn write(folder: &Path, modified_at: u64) -> (PathBuf, PathBuf) {
         let self_signed = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let paths = (folder.join("portal.pem"), folder.join("portal.key"));
-        write_with_mtime(&paths.0, &self_signed.cert.pem(), second);
-        write_with_mtime(&paths.1, &self_signed.signing_key.serialize_pem(), second);
+        write_with_mtime(&paths.0, &self_signed.cert.pem(), modified_at);
+        write_with_mtime(&paths.1, &self_signed.signing_key.serialize_pem(), modified_at);
         paths
     }
 
-    fn write_with_mtime(path: &Path, text: &str, second: u64) {
+    fn write_with_mtime(path: &Path, text: &str, modified_at: u64) {
         std::fs::write(path, text).unwrap();
         let file = std::fs::File::options().write(true).open(path).unwrap();
-        file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(second)).unwrap();
+        file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(modified_at)).unwrap();
     }
 
     #[test]
@@ -165,8 +166,8 @@ pub(super) mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, key) = write(folder.path(), 1);
         load_tls_config(&certificate, &key).unwrap();
-        let none = folder.path().join("none.pem");
-        assert!(load_tls_config(&none, &key).unwrap_err().contains("none.pem"));
+        let missing = folder.path().join("none.pem");
+        assert!(load_tls_config(&missing, &key).unwrap_err().contains("none.pem"));
         assert!(
             load_tls_config(&certificate, &certificate)
                 .unwrap_err()

@@ -23,14 +23,14 @@ impl Cookie {
     /// Returns the cookie's value from request headers.
     pub fn read<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
-        let all = lines.flat_map(|line| line.split(';'));
-        all.filter_map(|one| one.trim().strip_prefix(&self.name))
+        let cookies = lines.flat_map(|line| line.split(';'));
+        cookies.filter_map(|cookie| cookie.trim().strip_prefix(&self.name))
             .find_map(|rest| rest.strip_prefix('='))
     }
 
     /// Adds a header to the response that sets the cookie for `seconds`.
-    pub fn set(&self, value: &str, seconds: i64, answer: impl IntoResponse) -> Response {
-        let mut response = answer.into_response();
+    pub fn set(&self, value: &str, seconds: i64, response: impl IntoResponse) -> Response {
+        let mut response = response.into_response();
         let text = format!("{}={value}; Max-Age={seconds}; {}", self.name, self.attributes);
         // The server generates the values, so they are valid in a header.
         if let Ok(header) = HeaderValue::from_str(&text) {
@@ -40,7 +40,7 @@ impl Cookie {
     }
 
     /// Adds a header to the response that deletes the cookie.
-    pub fn clear(&self, answer: impl IntoResponse) -> Response {
-        self.set("", 0, answer)
+    pub fn clear(&self, response: impl IntoResponse) -> Response {
+        self.set("", 0, response)
     }
 }

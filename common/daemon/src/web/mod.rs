@@ -43,7 +43,7 @@ pub use self::site::check_site;
 
 /// Maximum number of concurrent connections. Further ones wait in the listen backlog.
 const MAX_CONNECTIONS: usize = 128;
-/// Maximum number of concurrent connections per address. A proxy on the loopback address is exempt.
+/// Maximum number of concurrent connections per client IP address. A proxy on the loopback address is exempt.
 const MAX_CONNECTIONS_PER_ADDRESS: usize = 32;
 /// Time limit for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,8 +55,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after which any connection is closed. It allows for large downloads.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3600);
-/// Maximum size of the request line and headers, in bytes. A URL may contain a long form's input, in which a
-/// percent-encoded character of most scripts takes nine bytes.
+/// Maximum size of the request line and headers, in bytes. A GET form puts its input, which may be long, into the URL,
+/// where a three-byte UTF-8 character takes nine bytes after percent-encoding.
 const MAX_HEADER_BYTES: usize = 48 * 1024;
 /// Maximum size of a form body, in bytes.
 const MAX_BODY_BYTES: usize = 64 * 1024;

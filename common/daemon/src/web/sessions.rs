@@ -48,7 +48,7 @@ pub fn redirect_home() -> Response {
     Redirect::to("/").into_response()
 }
 
-/// Handles a GET request for the sign-out form's URL by redirecting to the home page.
+/// Handles a GET request for the sign-out form's URL by redirecting to the home page, without signing the user out.
 pub async fn ignore_sign_out_get() -> Response {
     redirect_home()
 }
@@ -62,8 +62,8 @@ struct CsrfForm {
 impl<T: Clone + Send> Sessions<T> {
     /// Creates an empty session store. `is_secure` means that browsers connect only over TLS, which may end at a proxy.
     /// Sites on one host need different cookie names, because cookies are not scoped by port.
-    pub fn new(cookie: &str, is_secure: bool) -> Self {
-        Self { cookie: Cookie::new(cookie, "Strict", is_secure), by_secret_hash: Mutex::default() }
+    pub fn new(cookie_name: &str, is_secure: bool) -> Self {
+        Self { cookie: Cookie::new(cookie_name, "Strict", is_secure), by_secret_hash: Mutex::default() }
     }
 
     /// Returns the session that a request's cookie identifies.
@@ -94,7 +94,7 @@ impl<T: Clone + Send> Sessions<T> {
         self.start_session_with_page(user, Instant::now(), page)
     }
 
-    /// Ends the sessions of all people who meet a condition.
+    /// Ends the sessions of all users for whom `should_end` returns true.
     pub fn end_all(&self, should_end: impl Fn(&T) -> bool) {
         self.lock().retain(|_, stored| !should_end(&stored.session.user));
     }
@@ -124,21 +124,21 @@ impl<T: Clone + Send> Sessions<T> {
         let (secret, form_token) = (random_hex_secret()?, random_hex_secret()?);
         let stored =
             StoredSession { session: Session { user, form_token }, expires_at: now + LIFETIME };
-        let mut all = self.lock();
-        all.retain(|_, stored| stored.expires_at > now);
-        if all.len() >= MAX_SESSIONS {
+        let mut sessions = self.lock();
+        sessions.retain(|_, stored| stored.expires_at > now);
+        if sessions.len() >= MAX_SESSIONS {
             let oldest =
-                all.iter().min_by_key(|(_, stored)| stored.expires_at).map(|(key, _)| *key);
-            oldest.and_then(|key| all.remove(&key));
+                sessions.iter().min_by_key(|(_, stored)| stored.expires_at).map(|(key, _)| *key);
+            oldest.and_then(|key| sessions.remove(&key));
         }
-        all.insert(hash(&secret), stored);
+        sessions.insert(hash(&secret), stored);
         Ok(self.cookie.set(&secret, LIFETIME.as_secs().cast_signed(), page))
     }
 
     fn find_at(&self, headers: &HeaderMap, now: Instant) -> Option<Session<T>> {
         let key = hash(self.cookie.read(headers)?);
-        let all = self.lock();
-        all.get(&key).filter(|stored| stored.expires_at > now).map(|stored| stored.session.clone())
+        let sessions = self.lock();
+        sessions.get(&key).filter(|stored| stored.expires_at > now).map(|stored| stored.session.clone())
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], StoredSession<T>>> {
@@ -251,8 +251,8 @@ mod tests {
     async fn a_form_needs_the_token_of_its_own_session() {
         let sessions = Sessions::new("portal", true);
         let session = |user: &'static str| {
-            let cookie = sessions.sign_in(&HeaderMap::new(), user).unwrap();
-            sessions.find(&with_cookie(&cookie)).unwrap()
+            let response = sessions.sign_in(&HeaderMap::new(), user).unwrap();
+            sessions.find(&with_cookie(&response)).unwrap()
         };
         let (ada, eve) = (session("ada"), session("eve"));
         assert!(
@@ -260,26 +260,26 @@ mod tests {
                 && !ada.has_form_token(&eve.form_token)
                 && !ada.has_form_token("")
         );
-        let form = |kind: &str, body: String| {
-            let request = http::Request::post("/").header("content-type", kind);
+        let form = |content_type: &str, body: String| {
+            let request = http::Request::post("/").header("content-type", content_type);
             request.body(Body::from(body)).unwrap()
         };
-        let kind = "application/x-www-form-urlencoded";
+        let content_type = "application/x-www-form-urlencoded";
         let valid_body = format!("words=a+b&token={}", ada.form_token);
-        let checked = ada.check(form(kind, valid_body.clone())).await.unwrap();
+        let checked = ada.check(form(content_type, valid_body.clone())).await.unwrap();
         let body = to_bytes(checked.into_body(), MAX_BODY_BYTES).await.unwrap();
         assert_eq!(body, valid_body.as_bytes(), "the request body is passed on unchanged");
-        for (kind, body, refused) in [
-            (kind, format!("token={}", eve.form_token), StatusCode::FORBIDDEN),
-            (kind, "words=a".to_owned(), StatusCode::FORBIDDEN),
+        for (content_type, body, expected_status) in [
+            (content_type, format!("token={}", eve.form_token), StatusCode::FORBIDDEN),
+            (content_type, "words=a".to_owned(), StatusCode::FORBIDDEN),
             ("text/plain", valid_body, StatusCode::FORBIDDEN),
-            (kind, "a".repeat(MAX_BODY_BYTES + 1), StatusCode::PAYLOAD_TOO_LARGE),
+            (content_type, "a".repeat(MAX_BODY_BYTES + 1), StatusCode::PAYLOAD_TOO_LARGE),
         ] {
-            assert_eq!(ada.check(form(kind, body)).await.err(), Some(refused), "{kind}");
+            assert_eq!(ada.check(form(content_type, body)).await.err(), Some(expected_status), "{content_type}");
         }
-        let long =
-            || form(kind, format!("words={}&token={}", "a".repeat(MAX_BODY_BYTES), ada.form_token));
-        assert_eq!(ada.check(long()).await.err(), Some(StatusCode::PAYLOAD_TOO_LARGE));
-        assert!(ada.check_up_to(2 * MAX_BODY_BYTES, long()).await.is_ok());
+        let long_form =
+            || form(content_type, format!("words={}&token={}", "a".repeat(MAX_BODY_BYTES), ada.form_token));
+        assert_eq!(ada.check(long_form()).await.err(), Some(StatusCode::PAYLOAD_TOO_LARGE));
+        assert!(ada.check_up_to(2 * MAX_BODY_BYTES, long_form()).await.is_ok());
     }
 }

@@ -9,8 +9,8 @@ const MAX_ADDRESS_CHARS: usize = 256;
 /// Loopback host names, for which plain HTTP is allowed.
 const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
 
-/// Validates a site's listen address and base URL. `tls_files` indicates whether a certificate and a key are
-/// configured.
+/// Validates a site's listen address and base URL (`address`). `tls_files` is (whether a certificate is configured,
+/// whether a key is configured).
 ///
 /// # Errors
 /// If a value is invalid. The message starts with the setting's name.
@@ -20,8 +20,8 @@ pub fn check_site(
     address: Option<&str>,
 ) -> Result<(), String> {
     match tls_files {
-        (true, false) => return Err("key: missing beside `certificate`".into()),
-        (false, true) => return Err("certificate: missing beside `key`".into()),
+        (true, false) => return Err("key: missing; it is required when `certificate` is set".into()),
+        (false, true) => return Err("certificate: missing; it is required when `key` is set".into()),
         (false, false) if !listen.ip().is_loopback() => {
             return Err(format!(
                 "listen: {listen} can be reached from other machines: give `certificate` and `key`, or listen on \

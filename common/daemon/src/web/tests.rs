@@ -26,12 +26,12 @@ async fn start(tls: Option<Arc<rustls::ServerConfig>>) -> SocketAddr {
     address
 }
 
-/// Sends a request, which the server may cut off in the middle.
+/// Sends a request and returns the response. I/O errors are ignored, because the server may close the connection early.
 async fn send_request(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> String {
     let _ = stream.write_all(request.as_bytes()).await;
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer).await;
-    String::from_utf8_lossy(&answer).into_owned()
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response).await;
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 #[tokio::test]
@@ -44,7 +44,7 @@ async fn responses_have_security_headers_and_requests_have_size_limits() {
     let (hello, not_found) = (get("/").await, get("/none").await);
     assert!(hello.starts_with("HTTP/1.1 200") && hello.ends_with("<p>hello</p>"), "{hello}");
     assert!(not_found.starts_with("HTTP/1.1 404"), "{not_found}");
-    for answer in [&hello, &not_found] {
+    for response in [&hello, &not_found] {
         for header in [
             "content-security-policy: default-src 'none'; style-src 'self'; img-src 'self'; \
              form-action 'self'; frame-ancestors 'none'; base-uri 'none'\r\n",
@@ -53,7 +53,7 @@ async fn responses_have_security_headers_and_requests_have_size_limits() {
             "cache-control: no-store\r\n",
             "connection: close\r\n",
         ] {
-            assert!(answer.contains(header), "{header}: {answer}");
+            assert!(response.contains(header), "{header}: {response}");
         }
     }
     assert!(hello.contains("content-type: text/html; charset=utf-8\r\n"), "{hello}");
@@ -77,6 +77,7 @@ async fn responses_have_security_headers_and_requests_have_size_limits() {
         "a long form input fits in the URL"
     );
     assert!(!get(&format!("/{}", "a".repeat(2 * MAX_HEADER_BYTES))).await.contains(" 200 "));
+    // These bytes start a TLS handshake, which this plain HTTP listener must reject.
     assert!(!send("\x16\x03\x01 hello\r\n\r\n").await.contains(" 200 "));
 }
 
@@ -111,8 +112,8 @@ async fn server_accepts_tls_1_3_and_1_2_but_not_plain_http() {
         let stream = TcpStream::connect(address).await.unwrap();
         let name = ServerName::try_from("localhost").unwrap();
         let stream = TlsConnector::from(Arc::new(client)).connect(name, stream).await.unwrap();
-        let answer = send_request(stream, "GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{version:?}: {answer}");
+        let response = send_request(stream, "GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{version:?}: {response}");
     }
     let plain = TcpStream::connect(address).await.unwrap();
     assert!(!send_request(plain, "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.contains("hello"));

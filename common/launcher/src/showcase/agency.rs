@@ -12,9 +12,9 @@ const CARD: &str = include_str!("../../../../simulations/scenarios/demo/portal/c
 /// The agency that excludes commercial use.
 const NOT_COMMERCIAL: &str = "b6";
 
-/// Edits to the example policy. Small jobs and queries are approved automatically, even if a card has terms of use,
-/// because the demo's user has not requested access yet. Studies, and jobs whose model provenance names the agencies,
-/// need the data steward's approval.
+/// The `(from, to)` replacements in the example policy. Small jobs and queries are approved automatically, even if a
+/// card has terms of use, because the demo's user has not requested access yet. Studies, and jobs whose model
+/// provenance names the agencies, need the data steward's approval.
 const POLICY: [(&str, &str); 4] = [
     ("min_survivors = 5", "min_survivors = 4"),
     (
@@ -50,6 +50,7 @@ fn card(agency: &str) -> String {
     let card = CARD.replace("of UA ", &format!("of {} ", agency.to_uppercase()));
     let card = card.replace("@ua.", &format!("@{agency}."));
     match agency {
+        // `NCU` is the Data Use Ontology's code for "non-commercial use only".
         NOT_COMMERCIAL => card.replace("modifiers = []", "modifiers = [\"NCU\"]"),
         _ => card,
     }

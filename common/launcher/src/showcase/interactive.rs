@@ -14,10 +14,10 @@ use crate::interrupt::{self, Interrupted};
 /// handler must be installed.
 ///
 /// # Errors
-/// If it cannot be started, or a process ends by itself. Its logs are kept then.
+/// If the federation cannot be started, or a process exits unexpectedly. The logs are then kept.
 pub fn visit(programs: &Path, data: &Path, root: &Path) -> Result<()> {
     println!(
-        "\n== A federation to click through\n  Five of the airlines, each with a node of its own, and an aggregator start on \
+        "\n== Interactive demo federation\n  Starting an aggregator and one node for each of five airlines on \
          this machine. This takes up to half a minute."
     );
     match Showcase::launch(programs, data, root).and_then(Showcase::run_until_interrupted) {

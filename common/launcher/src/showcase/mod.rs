@@ -18,8 +18,8 @@ use crate::{Federation, Node, Person, Process, interrupt};
 
 pub use interactive::visit;
 
-/// The five airlines with the largest flight tables, by carrier code. Each acts as an agency, under the name in the job
-/// file.
+/// The five airlines with the largest flight tables, by carrier code. Each acts as an agency, and the job file uses
+/// these codes as the agencies' names.
 pub const AGENCIES: [&str; 5] = ["ua", "b6", "ev", "dl", "aa"];
 
 /// The agency at which the study awaits a decision, and whose desk (the data steward's web interface) is running.
@@ -41,7 +41,7 @@ pub struct Showcase {
     pub federation: Federation,
     /// The researcher `ada`, who submitted the query, the job and the study.
     pub ada: Person,
-    /// The training job, which may still run.
+    /// The identifier of the training job, which may still be running.
     pub job: String,
     /// Hash of the study.
     pub study: String,
@@ -113,7 +113,7 @@ fn write_file(root: &Path, name: &str, text: &str) -> Result<String> {
     Ok(path.to_string_lossy().into_owned())
 }
 
-/// Moves the study's end date to next year, so that it has never expired.
+/// Moves the study's end date to next year, so that the study is valid whenever the demo runs.
 fn until_next_year(study: &str) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     // Divide by the average length of a year. An error of one day does not matter here.
@@ -127,7 +127,7 @@ fn wait_for_cards(federation: &mut Federation) -> Result<()> {
         federation.expect_running()?;
         let catalogue = federation.aggregator.json(&["catalogue", "search"])?;
         let cards =
-            catalogue.as_array().into_iter().flatten().filter(|one| one["card"].is_object());
+            catalogue.as_array().into_iter().flatten().filter(|entry| entry["card"].is_object());
         if cards.count() == AGENCIES.len() {
             return Ok(());
         }

@@ -4,7 +4,8 @@ use super::text_layout::{ticks, truncate_to_width, width};
 use super::{COLOURS, Canvas, Chart, LINE_HEIGHT, Mark, WIDE, index_series, padded, range};
 use crate::svg::{Scale, Svg};
 
-/// Maximum number of bars. Further groups appear only in the table. Dot charts have no limit.
+/// Maximum number of bars. Further groups are not drawn, and a note below the chart states this. Dot charts have no
+/// limit.
 pub(super) const MAX_BARS: usize = 40;
 
 /// Heights of a bar and of its row.
@@ -83,6 +84,7 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
         }
         // With more series than colours, use one colour for all, because a reused colour would be ambiguous.
         let colour = series.get(mark.series.as_str()).filter(|_| series.len() <= COLOURS);
+        // Colour 1 also serves as the highlight colour.
         let colour = if mark.is_highlighted { 1 } else { colour.copied().unwrap_or(0) };
         draw_bar(&mut canvas.svg, (&x, origin), top + ROW_HEIGHT / 2.0, mark, colour);
         canvas.top = bottom;
@@ -93,12 +95,14 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     }
 }
 
-/// Returns a bar's label: its series, in which case the group becomes a heading, or else its group.
+/// Returns a bar's label: the series name, or the group name if the mark has no series. With a series, the group name
+/// is drawn as a heading instead.
 fn name(mark: &Mark) -> &str {
     if mark.series.is_empty() { &mark.group } else { &mark.series }
 }
 
-/// Draws a bar that starts at the value `origin`, or a dot if `origin` is `None`.
+/// Draws a bar that starts at the value `origin`, or a dot if `origin` is `None`. `middle` is the y coordinate of its
+/// centre line.
 fn draw_bar(
     svg: &mut Svg,
     (x, origin): (&Scale, Option<f64>),
@@ -121,6 +125,7 @@ fn draw_bar(
                 }
             }
             let Some((low, high)) = ends else { return };
+            // `reach` is the CSS class of a bar's whisker and its end caps.
             svg.line("reach", (x.at(low), middle), (x.at(high), middle));
             for end in [low, high] {
                 svg.line("reach", (x.at(end), middle - 5.0), (x.at(end), middle + 5.0));

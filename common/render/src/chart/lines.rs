@@ -23,7 +23,7 @@ const MAX_REFERENCE_LABEL_WIDTH: f64 = 280.0;
 
 /// A mark on a line.
 struct Point<'a> {
-    place: AxisPosition,
+    position: AxisPosition,
     value: f64,
     mark: &'a Mark,
 }
@@ -39,18 +39,18 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     for mark in plotted {
         let series_points =
             series_indices.get(mark.series.as_str()).and_then(|number| series.get_mut(*number));
-        if let (Some(series_points), Some((place, value))) = (series_points, mark.point()) {
-            series_points.push(Point { place, value, mark });
+        if let (Some(series_points), Some((position, value))) = (series_points, mark.point()) {
+            series_points.push(Point { position, value, mark });
         }
     }
     series.truncate(MAX_PANELS * COLOURS);
-    series.iter_mut().for_each(|series_points| series_points.sort_by_key(|point| point.place.rank));
+    series.iter_mut().for_each(|series_points| series_points.sort_by_key(|point| point.position.rank));
     let points = || series.iter().flatten();
     let mut x_positions: Vec<(f64, &str)> =
-        points().map(|point| (point.place.at, &*point.mark.group)).collect();
+        points().map(|point| (point.position.at, &*point.mark.group)).collect();
     x_positions.sort_by(|a, b| a.0.total_cmp(&b.0));
     x_positions.dedup_by_key(|(at, _)| *at);
-    // All panels have one scale.
+    // All panels share the same vertical scale.
     let all = range(points().map(|point| point.mark).chain(&chart.reference_lines));
     let values = padded(chart.range.or(all).unwrap_or_default());
     let panels = series.len().div_ceil(COLOURS).max(1);
@@ -110,7 +110,8 @@ fn draw_legend(canvas: &mut Canvas, panel: &[Vec<Point<'_>>]) {
     }
 }
 
-/// Draws one panel with its axes. `x_positions` lists the positions and labels of all panels, in order.
+/// Draws one panel with its axes. `x_positions` lists the positions and labels of all panels, in order, and `values` is
+/// the range of the vertical axis.
 fn draw_panel(
     canvas: &mut Canvas,
     chart: &Chart,
@@ -132,18 +133,20 @@ fn draw_panel(
     let ends = x_positions.first().zip(x_positions.last()).map(|(first, last)| (first.0, last.0));
     let x = Scale::new(ends.unwrap_or_default(), (left + 12.0, right - 12.0));
     let spacing = (right - left - 24.0) / x_positions.len().saturating_sub(1).max(1) as f64;
+    // A run is a stretch of consecutive points of one series, with no missing group between them.
     let runs = panel.iter().enumerate().flat_map(|(colour, series_points)| {
         series_points
-            .chunk_by(|a, b| a.place.rank + 1 == b.place.rank)
+            .chunk_by(|a, b| a.position.rank + 1 == b.position.rank)
             .map(move |run| (colour, run))
     });
     let runs: Vec<(usize, &[Point<'_>])> = runs.collect();
     // Draw the bands first, so that they do not cover any line.
     runs.iter().for_each(|(colour, run)| draw_band(&mut canvas.svg, (&x, &y), *colour, run));
     for (colour, run) in runs {
-        let at = |point: &Point<'_>| (x.at(point.place.at), y.at(point.value));
+        let at = |point: &Point<'_>| (x.at(point.position.at), y.at(point.value));
         canvas.svg.curve(&format!("line c{colour}"), &run.iter().map(at).collect::<Vec<_>>());
         for point in run {
+            // Colour 1 also serves as the highlight colour.
             let (colour, radius) = if point.mark.is_highlighted { (1, 5.5) } else { (colour, 3.0) };
             if spacing >= MIN_DOT_SPACING || run.len() == 1 || point.mark.is_highlighted {
                 canvas.svg.dot(
@@ -190,7 +193,7 @@ fn draw_reference_lines(
         .collect();
     let right = canvas.width - names.iter().map(|name| width(name) + 8.0).fold(0.0, f64::max);
     let heights: Vec<f64> =
-        reference_lines.iter().map(|one| y.at(one.plottable_value().unwrap_or(0.0))).collect();
+        reference_lines.iter().map(|line| y.at(line.plottable_value().unwrap_or(0.0))).collect();
     heights.iter().for_each(|at| canvas.svg.line("bound", (left, *at), (right, *at)));
     for (name, at) in names.iter().zip(spread(&heights, LINE_HEIGHT)) {
         canvas.svg.text("", (right + 8.0, at + 4.5), "start", name);
@@ -205,7 +208,7 @@ fn draw_band(svg: &mut Svg, (x, y): (&Scale, &Scale), colour: usize, run: &[Poin
     }
     let ends = |point: &Point<'_>| {
         let (low, high) = point.mark.plottable_interval().unwrap_or((point.value, point.value));
-        ((x.at(point.place.at), y.at(low)), (x.at(point.place.at), y.at(high)))
+        ((x.at(point.position.at), y.at(low)), (x.at(point.position.at), y.at(high)))
     };
     let (lower, upper): (Vec<_>, Vec<_>) = run.iter().map(ends).unzip();
     match (&lower[..], &upper[..]) {

@@ -153,13 +153,13 @@ impl Chart {
         }
         let marks_with_values =
             || self.marks.iter().filter_map(|mark| Some((mark.plottable_value()?, mark)));
-        let ends = [
+        let extremes = [
             ("Lowest", marks_with_values().min_by(|a, b| a.0.total_cmp(&b.0))),
             ("Highest", marks_with_values().max_by(|a, b| a.0.total_cmp(&b.0))),
         ];
         let mut text = format!("{} groups.", self.marks.len());
-        for (end, found) in ends {
-            text.extend(found.map(|(_, mark)| format!(" {end} is {}.", mark.describe())));
+        for (label, found) in extremes {
+            text.extend(found.map(|(_, mark)| format!(" {label} is {}.", mark.describe())));
         }
         text
     }
@@ -191,7 +191,7 @@ impl Mark {
 
     /// Returns the position and value, if the mark belongs on a line.
     fn point(&self) -> Option<(AxisPosition, f64)> {
-        self.position.filter(|place| place.at.abs() < MAX_MAGNITUDE).zip(self.plottable_value())
+        self.position.filter(|position| position.at.abs() < MAX_MAGNITUDE).zip(self.plottable_value())
     }
 
     fn describe(&self) -> String {

@@ -50,10 +50,10 @@ fn bar_lengths_are_proportional_to_positive_and_negative_values() {
 
 #[test]
 fn mark_without_a_value_has_no_bar() {
-    let mark_without_value = |within, shown: &str| Mark {
+    let mark_without_value = |bounds, label: &str| Mark {
         group: "rare".into(),
-        bounds: within,
-        value_label: shown.into(),
+        bounds,
+        value_label: label.into(),
         ..Mark::default()
     };
     let marks = [
@@ -122,9 +122,9 @@ fn bars_start_at_the_origin_and_become_dots_with_a_range() {
 
 #[test]
 fn reference_lines_are_labelled_and_clipped_points_listed() {
-    let levels = vec![Mark::new("best", 0.8, 2)];
+    let reference_marks = vec![Mark::new("best", 0.8, 2)];
     let mut chart = Chart {
-        reference_lines: levels,
+        reference_lines: reference_marks,
         has_numeric_axis: true,
         range: Some((0.6, 0.8)),
         ..chart([])
@@ -135,9 +135,9 @@ fn reference_lines_are_labelled_and_clipped_points_listed() {
     let (wide, narrow) = page.split_once("fit narrow").unwrap();
     assert!(wide.contains(">0.80 best</text>") && narrow.contains("Dashed: best: 0.80."), "{page}");
     assert!(wide.contains("Not drawn: day 0: 0.1.") && wide.contains(">20</text>"), "{wide}");
-    let (level, dots) =
+    let (reference_y, dot_y) =
         (attribute_values(wide, "class=\"bound", "y1"), attribute_values(wide, "<circle", "cy"));
-    assert!(dots.len() == 2 && dots[1] == level[0] && dots[0] > level[0], "{dots:?}, {level:?}");
+    assert!(dot_y.len() == 2 && dot_y[1] == reference_y[0] && dot_y[0] > reference_y[0], "{dot_y:?}, {reference_y:?}");
 }
 
 #[test]
@@ -152,20 +152,20 @@ fn hostile_labels_and_extreme_values_stay_inside_the_chart() {
         format!("</text><script>\u{0}\u{ffff}\u{202e}&{}end", "W\u{4e16}".repeat(200));
     for value in [0.0, -1e-9, 1e17, f64::NAN, f64::INFINITY, f64::MAX] {
         for place in [None, Some(AxisPosition { rank: 0, at: 0.0 })] {
-            let (series, shown) = (hostile_text.clone(), hostile_text.clone());
+            let (series, label) = (hostile_text.clone(), hostile_text.clone());
             let hostile_mark = Mark {
                 series,
-                value_label: shown,
+                value_label: label,
                 position: place,
                 bounds: None,
                 ..mark(&hostile_text, value)
             };
             let marks = vec![hostile_mark, Mark { position: place, ..mark("plain", 0.0) }];
-            let levels =
+            let reference_marks =
                 vec![Mark { value_label: hostile_text.clone(), ..mark(&hostile_text, value) }];
             let chart = Chart {
                 marks,
-                reference_lines: levels,
+                reference_lines: reference_marks,
                 ..Chart::new(&hostile_text, &hostile_text)
             };
             let page = chart.html("a");

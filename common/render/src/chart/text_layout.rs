@@ -19,8 +19,8 @@ pub fn width(text: &str) -> f64 {
 }
 
 /// Estimates a character's width in SVG units. U+024F is the end of the Latin blocks; other scripts count as wide.
-fn character_width(letter: char) -> f64 {
-    match letter {
+fn character_width(character: char) -> f64 {
+    match character {
         ' ' | '.' | ',' | ':' | ';' | '\'' | 'i' | 'l' | 'j' | 'I' => 4.8,
         'f' | 't' | 'r' | '-' | '(' | ')' | '/' => 6.2,
         'm' | 'w' | 'M' | 'W' | '@' | '%' => 14.0,
@@ -43,11 +43,11 @@ pub fn truncate_to_width(text: &str, max_width: f64) -> String {
 }
 
 fn take_within_width(
-    letters: impl Iterator<Item = char>,
+    characters: impl Iterator<Item = char>,
     mut max_width: f64,
 ) -> impl Iterator<Item = char> {
-    letters.take_while(move |letter| {
-        max_width -= character_width(*letter);
+    characters.take_while(move |character| {
+        max_width -= character_width(*character);
         max_width >= 0.0
     })
 }

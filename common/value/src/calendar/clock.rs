@@ -4,7 +4,8 @@ use super::text::Reader;
 use super::{Moment, SECONDS_PER_DAY};
 
 impl Moment {
-    /// Combines a day with a time, if the time is valid. 24:00:00 is the start of the next day.
+    /// Combines a date, given as `days` since 1970-01-01, with a time, if the time is valid. 24:00:00 is the start of
+    /// the next day.
     pub(super) fn from_day_and_time(
         days: i64,
         hour: i64,

@@ -64,10 +64,10 @@ impl CivilDate {
         // is 719,468 days after 0000-03-01. `(153 * m + 2) / 5` is the number of days in the first `m` months from
         // March.
         let year = if month <= 2 { year - 1 } else { year };
-        let (cycle, offset_in_cycle) = (year.div_euclid(400), year.rem_euclid(400));
+        let (cycle, year_of_cycle) = (year.div_euclid(400), year.rem_euclid(400));
         let day_of_year = (153 * i64::from((month + 9) % 12) + 2) / 5 + i64::from(day) - 1;
         Some(
-            cycle * 146_097 + offset_in_cycle * 365 + offset_in_cycle / 4 - offset_in_cycle / 100
+            cycle * 146_097 + year_of_cycle * 365 + year_of_cycle / 4 - year_of_cycle / 100
                 + day_of_year
                 - 719_468,
         )
@@ -77,11 +77,13 @@ impl CivilDate {
     /// constants.
     pub fn from_days(days: i64) -> Self {
         let shifted = days.saturating_add(719_468);
-        let (cycle, offset_in_cycle) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
-        let year = (offset_in_cycle - offset_in_cycle / 1460 + offset_in_cycle / 36_524
-            - offset_in_cycle / 146_096)
+        let (cycle, day_of_cycle) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
+        // Remove the leap days before dividing by 365. One occurs every 4 years (1460 ordinary days), except every 100
+        // years (36,524 days), and one is the cycle's last day (146,096).
+        let year = (day_of_cycle - day_of_cycle / 1460 + day_of_cycle / 36_524
+            - day_of_cycle / 146_096)
             / 365;
-        let day_of_year = offset_in_cycle - (365 * year + year / 4 - year / 100);
+        let day_of_year = day_of_cycle - (365 * year + year / 4 - year / 100);
         let months_since_march = (5 * day_of_year + 2) / 153;
         let month =
             if months_since_march < 10 { months_since_march + 3 } else { months_since_march - 9 };
@@ -229,8 +231,9 @@ mod tests {
             "2024031",
             "2024-03-10 0500",
         ] {
-            let is_trimmed = text.ends_with(' ');
-            assert_eq!(parse_with_offset(text).is_some(), is_trimmed, "{text}");
+            // Only the text with a trailing space is valid, because the parser trims whitespace.
+            let is_valid = text.ends_with(' ');
+            assert_eq!(parse_with_offset(text).is_some(), is_valid, "{text}");
         }
         assert_eq!(Moment::parse_date("20240310"), Moment::parse("2024-03-10"));
         assert_eq!((Moment::parse_date("20241310"), Moment::parse_date("1234567")), (None, None));
@@ -295,8 +298,8 @@ mod tests {
         assert_eq!(years("1960-06-15", "2020-06-14"), 59);
         assert_eq!(years("1960-06-15", "2020-06-15"), 60);
         assert_eq!(years("2000-02-29", "2001-02-28"), 0);
-        let hours = moment("2024-01-01T06:00:00").days_to(moment("2024-01-02T18:00:00"));
-        assert_eq!(hours, 1.5);
+        let days = moment("2024-01-01T06:00:00").days_to(moment("2024-01-02T18:00:00"));
+        assert_eq!(days, 1.5);
     }
 
     proptest! {
