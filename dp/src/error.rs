@@ -51,7 +51,7 @@ pub enum DpError {
         /// Epsilon at the largest noise tried.
         floor: f64,
     },
-    /// The deductions for the noise sampler's approximation error and for cryptographic failure exceed delta.
+    /// The deductions for the noise sampler's approximation error and for cryptographic failure exceed half of delta.
     #[error(
         "delta {delta} is used up by the deductions for noise sampler error and cryptographic failure at epsilon \
          {epsilon}; raise delta or the noise"
@@ -59,7 +59,7 @@ pub enum DpError {
     DeltaExhausted {
         /// Target delta.
         delta: f64,
-        /// Epsilon at which the terms were evaluated.
+        /// Epsilon at which the deductions were evaluated.
         epsilon: f64,
     },
     /// The length of a vector or curve does not match its parameters.

@@ -9,8 +9,8 @@ use aes::Aes256;
 use ctr::Ctr128BE;
 use ctr::cipher::{KeyIvInit as _, StreamCipher as _};
 
-/// Base-2 logarithm of the maximum block size. 2^20 coordinates take eight megabytes, so the last stages still fit in a
-/// cache.
+/// Base-2 logarithm of the maximum block size. 2^20 coordinates take eight megabytes, so a block still fits in the CPU
+/// cache during the widest butterfly stages.
 const MAX_LOG_BLOCK: u32 = 20;
 
 /// A rotation of vectors of one length.
@@ -89,7 +89,8 @@ impl Rotation {
     }
 }
 
-/// Tile size. All narrower butterfly stages run on one tile at a time, so that they take one pass through the caches.
+/// Number of coordinates per tile. All butterfly stages that fit within a tile run on one tile at a time, so that they
+/// take one pass through the caches.
 const TILE_SIZE: usize = 1 << 12;
 
 /// Applies the Walsh-Hadamard transform in place, divided by the square root of the length (a power of two).

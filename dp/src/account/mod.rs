@@ -1,15 +1,16 @@
 //! The limits of a privacy budget (an account) that spans many jobs, and the share that a release consumes. Budget
-//! ledgers and the cost estimates for jobs and queries both use these terms.
+//! ledgers and the cost estimates for jobs and queries both use `AccountTerms`.
 //!
 //! An account uses two accounting methods. The first is Gaussian differential privacy ([`GaussianLimit`]), which
 //! overcharges jobs with sampling rates of at least 0.1 by about one percent, and other jobs by more. The second is
 //! Renyi divergence at one order, which is tighter for very many small jobs. A job fits if either method has room. Once
 //! a job fits only the second, the first is permanently exhausted.
 //!
-//! The combination is also a privacy filter. Let A be the event that all spending stays within the first method's
-//! limit. Any event E splits into `E and A` and `E and not A`; in the latter, all spending is within the second limit.
-//! Their probabilities exceed `e^epsilon` times those on a neighbouring dataset by at most the first and the second
-//! method's part of delta, respectively. Accounts created by earlier versions always use only the second method.
+//! The combination is also a privacy filter: its guarantee holds even if jobs are chosen adaptively. Let A be the event
+//! that all spending stays within the first method's limit. Any event E splits into `E and A` and `E and not A`; in the
+//! latter, all spending is within the second limit. Their probabilities exceed `e^epsilon` times those on a
+//! neighbouring dataset by at most the first and the second method's part of delta, respectively. Accounts created by
+//! earlier versions always use only the second method.
 //!
 //! This module is independent of the ledger: the caller records who spends what on which data.
 
@@ -212,9 +213,9 @@ impl AccountTerms {
         self.epsilon_at(&Spent { rdp: f64::MIN_POSITIVE, gaussian: f64::MIN_POSITIVE })
     }
 
-    /// Returns the share of the reserved delta that jobs' non-noise terms consume. A value above 1 does not fit.
-    /// `additive` is the sum of failure probabilities, and `distance` the distance between the real and ideal
-    /// distributions.
+    /// Returns the share of the reserved delta that jobs' non-noise terms consume. A value above 1 means that they
+    /// exceed it. `additive` is the sum of failure probabilities, and `distance` the distance between the real and
+    /// ideal distributions.
     ///
     /// Replacing ideal noise and masks by real ones at total distance `D` turns an (epsilon, delta') guarantee into
     /// (epsilon, delta' + (1 + e^epsilon) D). This is evaluated at the account's epsilon limit, so it holds for any

@@ -8,8 +8,8 @@ use crate::accountant::functions::exp;
 use crate::accountant::orders;
 use crate::budget::{CRYPTO_ADVANTAGE, MASKING_FAILURE};
 
-/// Candidate shares of delta to withhold from the conversion to (epsilon, delta). The smallest that covers the terms of
-/// [`SUPPORTED_JOBS`] jobs is used. Even half of delta costs only `ln 2 / (order - 1)` in epsilon.
+/// Candidate shares of delta to withhold from the conversion to (epsilon, delta). The smallest that covers the
+/// non-noise terms of [`SUPPORTED_JOBS`] jobs is used. Even half of delta costs only `ln 2 / (order - 1)` in epsilon.
 const RESERVED_SHARES: [f64; 4] = [1e-3, 1e-2, 1e-1, 0.5];
 
 /// The minimum share of delta withheld from conversion.
@@ -18,12 +18,12 @@ pub const MIN_RESERVED_SHARE: f64 = RESERVED_SHARES[0];
 /// Number of jobs whose non-noise terms the reserved delta must cover.
 const SUPPORTED_JOBS: f64 = 100.0;
 
-/// Returns the share of the reserved delta that non-noise terms consume. A value above 1 does not fit. `additive` is
-/// the sum of failure probabilities. `distance`, between the real and ideal distributions, is multiplied by
-/// `1 + e^epsilon`.
-pub(super) fn delta_share(epsilon: f64, reserved: f64, additive: f64, distance: f64) -> f64 {
+/// Returns the share of the reserved delta that non-noise terms consume. A value above 1 means that they exceed it.
+/// `additive` is the sum of failure probabilities. `distance`, between the real and ideal distributions, is multiplied
+/// by `1 + e^epsilon`.
+pub(super) fn delta_share(epsilon: f64, reserved_delta: f64, additive: f64, distance: f64) -> f64 {
     let used = (1.0 + exp(epsilon)) * distance + additive;
-    used * (1.0 + 1e-12) / reserved.next_down()
+    used * (1.0 + 1e-12) / reserved_delta.next_down()
 }
 
 /// Returns the smallest candidate share that covers `SUPPORTED_JOBS` jobs.
@@ -36,8 +36,8 @@ pub(super) fn reserved_share(epsilon: f64, delta: f64) -> Option<f64> {
 }
 
 /// The part of delta that conversion may spend, rounded down.
-pub(super) fn spendable_delta(delta: f64, reserved: f64) -> f64 {
-    (delta * (1.0 - reserved)).next_down()
+pub(super) fn spendable_delta(delta: f64, share_reserved: f64) -> f64 {
+    (delta * (1.0 - share_reserved)).next_down()
 }
 
 /// Returns the term that converting from Renyi order `a` to (epsilon, delta) adds: `ln((a-1)/a) - (ln delta + ln

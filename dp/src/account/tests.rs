@@ -60,7 +60,7 @@ fn infeasible_epsilon_or_delta_is_rejected() {
 
 #[test]
 fn tightening_epsilon_frees_reserved_delta() {
-    // Under the original account terms, nine jobs used up the reserved half of delta.
+    // Earlier versions allowed an epsilon of 30, at which nine jobs use up the reserved half of delta.
     let order = best_order(30.0, 5e-6).unwrap();
     let rdp = 30.0 - conversion_cost(order, 5e-6);
     let old = AccountTerms {
@@ -93,6 +93,7 @@ fn tightening_epsilon_frees_reserved_delta() {
 fn spending_fits_if_either_accounting_method_allows_it() {
     let terms = terms(4.0);
     let gaussian = terms.gaussian.unwrap().mu_squared;
+    // The arguments are fractions of the Renyi limit and of the Gaussian limit.
     let spending =
         |rdp: f64, share: f64| Spent { rdp: rdp * terms.rdp, gaussian: share * gaussian };
     let fitting_method =
@@ -104,7 +105,7 @@ fn spending_fits_if_either_accounting_method_allows_it() {
     assert!((share_of_remaining(Spent::default(), spending(0.9, 0.1)) - 0.1).abs() < 1e-6);
     assert!((share_of_remaining(spending(0.5, 2.0), spending(0.1, 0.1)) - 0.2).abs() < 1e-6);
     assert!(share_of_remaining(spending(1.0, 1.0), spending(0.1, 0.1)) > 1.0);
-    // The first release has no fixed overhead, unlike accounting at a single Renyi order.
+    // The first release has a fixed overhead at a single Renyi order, but none under Gaussian accounting.
     assert!(terms.min_epsilon() < 1e-9 && renyi_only_terms(4.0).min_epsilon() > 1.0);
     let lower = terms.tightened(1.0).unwrap();
     assert!(lower.gaussian.unwrap().mu_squared < 0.1 * gaussian && lower.rdp == 0.0);

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calibration_matches_the_documented_table() {
+    fn calibration_matches_reference_noise_multipliers() {
         for (target, expected) in [(1.0, 6.59), (2.0, 3.58), (4.0, 2.05), (8.0, 1.28)] {
             let zero_curve = RdpCurve::zero();
             let z = calibrate(target, 1e-6, &zero_curve, 200, 0.1, &zero_curve).unwrap();

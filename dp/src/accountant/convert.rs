@@ -51,7 +51,8 @@ mod tests {
     use super::super::gaussian::subsampled_gaussian;
     use super::*;
 
-    /// (q, z, steps, delta, epsilon) from dp-accounting 0.6 restricted to integer orders.
+    /// Rows of (sampling rate, noise multiplier, steps, delta, epsilon) from the Python library dp-accounting 0.6,
+    /// restricted to integer orders.
     const ORACLE: [(f64, f64, u32, f64, f64); 14] = [
         (1.0, 1.0, 1, 1e-5, 4.7527283),
         (1.0, 0.5, 1, 1e-5, 10.801691),

@@ -41,7 +41,8 @@ pub(crate) fn exp(x: f64) -> f64 {
     if x < -745.2 {
         return 0.0;
     }
-    // Round down manually, because `floor` is a function call on baseline x86-64.
+    // Split `x` into `power * ln 2 + remainder`. Round down manually, because `floor` is a function call on baseline
+    // x86-64.
     let shifted = x * LOG2_E + 0.5;
     let power = shifted as i32 - i32::from(f64::from(shifted as i32) > shifted);
     let remainder = (x - f64::from(power) * LN_2_HIGH) - f64::from(power) * LN_2_LOW;

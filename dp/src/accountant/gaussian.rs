@@ -14,7 +14,8 @@ pub const MIN_NOISE_MULTIPLIER: f64 = 0.01;
 /// Largest noise multiplier accepted.
 pub const MAX_NOISE_MULTIPLIER: f64 = 1e9;
 
-/// Relative error allowed for every product and function in a term's logarithm.
+/// Relative error allowed for every product and function in the logarithm of a term of the sum in
+/// `subsampled_gaussian`.
 const TERM_RELATIVE_ERROR: f64 = 8.0 * f64::EPSILON;
 /// Absolute error allowed for a term's logarithm and for the sum of at most 1023 terms.
 const TERM_ABSOLUTE_ERROR: f64 = LN_BINOMIAL_ERROR + 1e-12;
@@ -143,7 +144,7 @@ mod tests {
 
     #[test]
     fn high_precision_values_are_bounded_from_above() {
-        // From 60-digit arithmetic of the same formula.
+        // The reference values come from evaluating the same formula with 60 digits.
         for (q, z, order, exact) in HIGH_PRECISION {
             let value = rdp_at_order(q, z, order);
             assert!(value >= exact, "q={q} z={z} a={order}: {value} < {exact}");
@@ -151,6 +152,7 @@ mod tests {
         }
     }
 
+    /// Rows of (sampling rate, noise multiplier, order, Renyi divergence).
     const HIGH_PRECISION: [(f64, f64, u32, f64); 6] = [
         (0.01, 1.0, 8, 0.000_893_643_907_606_031_8),
         (0.1, 0.5, 2, 0.429_169_590_597_899_7),
@@ -183,11 +185,11 @@ mod tests {
         #[test]
         fn divergence_is_monotone_in_rate_noise_and_order(q in 0.001..0.9_f64, z in 0.3..20.0_f64) {
             let base = subsampled_gaussian(q, z).unwrap();
-            let more_data = subsampled_gaussian(q * 1.1, z).unwrap();
+            let higher_rate = subsampled_gaussian(q * 1.1, z).unwrap();
             let more_noise = subsampled_gaussian(q, z * 1.1).unwrap();
             let full = subsampled_gaussian(1.0, z).unwrap();
             let mut last = 0.0;
-            for (((b, d), n), f) in base.values().iter().zip(more_data.values())
+            for (((b, d), n), f) in base.values().iter().zip(higher_rate.values())
                 .zip(more_noise.values()).zip(full.values())
             {
                 prop_assert!(d >= b && b >= n && f >= b);

@@ -1,6 +1,6 @@
-//! Solves the budget equation for epsilon, the number of steps or the sampling rate. For the noise multiplier, see
-//! [`calibrate`](super::calibrate). Results are conservative: epsilon is rounded upwards, and the steps and sampling
-//! rate downwards.
+//! Computes epsilon, the number of steps or the sampling rate from the other privacy parameters. For the noise
+//! multiplier, see [`calibrate`](super::calibrate). Results are conservative: epsilon is rounded upwards, and the steps
+//! and sampling rate downwards.
 
 use super::convert::{Epsilon, epsilon};
 use super::curve::RdpCurve;
@@ -12,9 +12,9 @@ const BISECTION_TOLERANCE: f64 = 1e-7;
 /// Lower end of the search for a sampling rate.
 const MIN_SAMPLING_RATE: f64 = 1e-9;
 
-/// Epsilon, rounded upwards, of `fixed` plus `steps` releases at sampling rate `q` and noise
-/// multiplier `z`: the inverse of [`calibrate`](super::calibrate). `fixed` is the curve of everything
-/// else; `correction` what each step costs on top of its Gaussian part.
+/// Epsilon, rounded upwards, of `fixed` plus `steps` releases at sampling rate `q` and noise multiplier `z`: the
+/// inverse of [`calibrate`](super::calibrate). `fixed` is the curve of the job's other releases, and `correction` is
+/// what each step costs on top of its Gaussian part.
 ///
 /// # Errors
 /// If a parameter is outside its domain.

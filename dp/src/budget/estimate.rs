@@ -9,9 +9,9 @@ impl JobPrivacy {
     /// Epsilon of the whole job against an adversary by privacy-loss distributions: an ESTIMATE, a
     /// few per cent below [`JobPrivacy::guarantee`], and no substitute for it.
     ///
-    /// It uses the delta that remains after the guarantee's deductions. Shares of discrete noise are accounted as
-    /// one continuous Gaussian plus `2 tau d` per release, the most that the ratio of the two distributions can
-    /// add to a loss.
+    /// It uses the delta that remains after the guarantee's deductions. Shares of discrete noise are accounted as one
+    /// continuous Gaussian plus `2 tau d` per release, the most that the ratio of the two distributions can add to a
+    /// loss. Here `d` is the dimension, and `tau` comes from `discrete_sum_tau`.
     ///
     /// # Errors
     /// As [`JobPrivacy::guarantee`], or if the noise is too small for an estimate.
@@ -66,9 +66,9 @@ mod tests {
         let with_statistics = JobPrivacy { others, ..job.clone() };
         let colluder_estimate = |job: &JobPrivacy| job.pld_estimate(Adversary::Colluders).unwrap();
         assert!(colluder_estimate(&with_statistics) > colluder_estimate(&job));
-        let tiny = JobPrivacy { delta: 1e-12, ..job };
+        let job_with_tiny_delta = JobPrivacy { delta: 1e-12, ..job };
         assert!(
-            tiny.pld_estimate(Adversary::Colluders).is_err(),
+            job_with_tiny_delta.pld_estimate(Adversary::Colluders).is_err(),
             "the estimate must fail when the bound does"
         );
     }

@@ -81,13 +81,13 @@ impl JobPrivacy {
 
     /// The guarantee against an adversary.
     ///
-    /// Replacing ideal noise and ideal masks by real ones costs `(1 + e^epsilon)` times the distance
-    /// between the distributions, where epsilon is the result itself: the terms are taken at a slightly larger
-    /// epsilon, and the result is accepted only if it is not above that.
+    /// Replacing ideal noise and ideal masks by real ones costs `(1 + e^epsilon)` times the distance between the
+    /// distributions, where epsilon is the result itself. These deductions from delta are therefore evaluated at a
+    /// slightly larger epsilon, and the result is accepted only if it is not above that.
     ///
     /// # Errors
-    /// As [`JobPrivacy::rdp`], or [`DpError::DeltaExhausted`] if the terms exceed delta (then no
-    /// guarantee can be stated against this adversary).
+    /// As [`JobPrivacy::rdp`], or [`DpError::DeltaExhausted`] if the deductions exceed half of delta (then no guarantee
+    /// can be stated against this adversary).
     pub fn guarantee(&self, adversary: Adversary) -> Result<Guarantee, DpError> {
         let noise = NoiseAccounting::new(self, adversary)?;
         let distance = self.sampler_distance(adversary)?;

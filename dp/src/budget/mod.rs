@@ -19,13 +19,13 @@ pub use noise::Accountant;
 pub use part::Part;
 pub use running_total::RunningEpsilon;
 
-/// Probability, per job, that the masking graph or its quorums fail against the corrupt nodes that
-/// are tolerated (the complete graph never fails; the sparse one is sized for a lower probability). Such
-/// an event does not depend on the data and costs its probability once.
+/// Probability, per job, that the masking graph or its quorums fail against the corrupt nodes that are tolerated (the
+/// complete graph never fails; the sparse one is sized for a lower probability). Such an event does not depend on the
+/// data and its probability is deducted from delta once.
 pub const MASKING_FAILURE: f64 = 1.0 / (1_u64 << 40) as f64;
 
-/// Distinguishing advantage assumed against AES-256, SHA-2, HKDF, X25519, ML-KEM-768 and Ed25519
-/// together, per job. It is paid (1 + e^epsilon) times, like every distance between distributions.
+/// Distinguishing advantage assumed against AES-256, SHA-2, HKDF, X25519, ML-KEM-768 and Ed25519 together, per job. It
+/// is deducted from delta with the factor `1 + e^epsilon`, like every distance between distributions.
 pub const CRYPTO_ADVANTAGE: f64 = MASKING_FAILURE / (1_u64 << 24) as f64;
 
 /// The adversary models. Every guarantee is stated against each of them.
@@ -100,7 +100,7 @@ pub struct ReleaseSeries {
     pub release: Release,
     /// Maximum number of charged releases, including retries.
     pub count: u32,
-    /// The privacy units that these releases use.
+    /// The data partition (training, held-out or all privacy units) that these releases use.
     pub part: Part,
 }
 

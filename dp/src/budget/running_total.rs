@@ -14,7 +14,7 @@ pub struct RunningEpsilon {
     job_bound: Option<(f64, GaussianLimit)>,
 }
 
-/// Releases of one kind.
+/// The planned count, data partition and privacy cost of one kind of release.
 #[derive(Debug, Clone)]
 struct SeriesCost {
     name: String,

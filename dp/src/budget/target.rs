@@ -7,9 +7,9 @@ use crate::accountant::{GaussianLimit, RdpCurve, SampledNoise, calibrate, epsilo
 use crate::error::{DpError, check_range};
 use crate::mechanism::{Release, ReleaseParameters};
 
-/// Plans store noise multipliers as multiples of the reciprocal of this number.
+/// Plans store noise multipliers in steps of 0.001. In this file, `steps` is a noise multiplier in thousandths.
 const STEPS_PER_UNIT: f64 = 1000.0;
-/// The search range for the noise multiplier, in those multiples.
+/// The search range for the noise multiplier, in thousandths.
 const MIN_NOISE_STEPS: u64 = 10;
 const MAX_NOISE_STEPS: u64 = 1_000_000_000;
 
@@ -22,10 +22,11 @@ impl JobPrivacy {
     /// releases and deductions. The noise multiplier is rounded up to a multiple of 1/1000, so that it can be written
     /// into a plan. `main` gives the kind, parameters, count and part; its noise multiplier is ignored.
     ///
-    /// With [`Accountant::Losses`], the whole job also fits into a new account of that epsilon and delta, so that no
-    /// agency with such a budget refuses it. This takes about 1 % more noise than the target alone at sampling rates of
-    /// at least 0.1, and more for small rates and few releases: 5 % for 22 releases at 0.01, and 8 % or more at 0.001.
-    /// All parties compute bit-identical results, because no math library is involved unless the job fits no account.
+    /// With [`Accountant::Losses`], the whole job also fits into a new privacy budget (account) of that epsilon and
+    /// delta, so that no agency with such a budget refuses it. This takes about 1 % more noise than the target alone at
+    /// sampling rates of at least 0.1, and more for small rates and few releases: 5 % for 22 releases at 0.01, and 8 %
+    /// or more at 0.001. All parties compute bit-identical results, because no math library is involved unless the job
+    /// fits no account.
     ///
     /// # Errors
     /// If a parameter is outside its domain, if the target cannot be met, or if the noise does not fit

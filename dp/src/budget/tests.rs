@@ -1,11 +1,12 @@
-//! Tests the documented example, the deductions from delta, noise calibration and parallel composition.
+//! Tests the epsilons of an example job against each adversary, the deductions from delta, noise calibration and
+//! parallel composition.
 
 use super::*;
 use crate::error::DpError;
 use crate::mechanism::ReleaseParameters;
 use crate::noise::total_variation_bound;
 
-/// Returns the documented example job for a cohort of `n`, at least `t` survivors and `c` colluders.
+/// Returns an example training job for a cohort of `n`, at least `t` survivors and `c` colluders.
 pub(crate) fn example(n: u16, t: u16, c: u16) -> JobPrivacy {
     let release = Release::derive(&ReleaseParameters {
         clip_norm: 1.0,
@@ -67,13 +68,14 @@ fn deductions_from_delta_are_small_but_nonzero() {
     assert!(t.remaining < 1e-6 && t.remaining > 0.9999 * 1e-6);
     assert!(t.rounding + t.sampler + t.masking + t.cryptography + t.remaining <= 1e-6);
     assert!(t.at_epsilon >= g.epsilon.epsilon);
-    // 15 honest shares, 300 releases, a million coordinates, two-level sampler.
+    // The job has 15 honest noise shares, 300 releases and a million coordinates. `tv` bounds the total variation
+    // distance of one sample.
     let tv = total_variation_bound(job.main.release.sigma_local).unwrap();
     let expected = (1.0 + t.at_epsilon.exp()) * 15.0 * 300.0 * 1e6 * tv;
     assert!((t.sampler / expected - 1.0).abs() < 1e-9 && t.sampler > 0.0);
     assert_eq!(job.guarantee(Adversary::Public).unwrap().delta_terms.masking, 0.0);
-    let tiny = JobPrivacy { delta: 1e-12, ..job };
-    assert!(matches!(tiny.epsilon(), Err(DpError::DeltaExhausted { .. })));
+    let job_with_tiny_delta = JobPrivacy { delta: 1e-12, ..job };
+    assert!(matches!(job_with_tiny_delta.epsilon(), Err(DpError::DeltaExhausted { .. })));
 }
 
 #[test]
@@ -138,7 +140,7 @@ fn with_noise(noise: NoiseScope) -> JobPrivacy {
     JobPrivacy::new("training", release, 300, 1e-6)
 }
 
-/// With local noise, the ledger's epsilon holds against all other parties.
+/// With local noise, the budget ledger's epsilon holds against all other parties.
 #[test]
 fn local_noise_guarantee_holds_against_all_other_parties() {
     let (local, distributed) = (with_noise(NoiseScope::Local), with_noise(NoiseScope::Distributed));
@@ -191,7 +193,8 @@ fn an_evaluation_is_paid_for() {
     assert!(z(&evaluated) > z(&alone) && epsilon(&evaluated) <= 2.0);
 }
 
-/// The same job needs less noise, meets its target, and fits into a budget equal to its epsilon.
+/// With privacy-loss distributions, a job needs less noise than with Renyi accounting, meets its target, and fits into
+/// a budget equal to its epsilon.
 #[test]
 fn pld_accountant_needs_less_noise_than_rdp() {
     use crate::account::{AccountTerms, AccountingMethod, Spent};
@@ -236,7 +239,8 @@ fn pld_accountant_needs_less_noise_than_rdp() {
     }
 }
 
-/// Targets beyond any account and losses beyond any grid fall back to the Renyi curve.
+/// The Renyi curve is used if the target epsilon is too large for a privacy budget, or the losses are too large to
+/// discretise.
 #[test]
 fn very_large_target_epsilon_falls_back_to_rdp() {
     let template = example(20, 17, 2).main.release.parameters;

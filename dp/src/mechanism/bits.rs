@@ -14,7 +14,7 @@ const MAX_LANE_BITS: u32 = 32;
 /// The bound is rounded up once and its bit length is taken, so that every party gets the same number without a
 /// logarithm.
 pub(super) fn lane_bits(cohort: u16, clamp: i64, tail: f64) -> u8 {
-    // The product is exact: below 2^16 times at most 2^31.
+    // The product is exact in f64, because `cohort` is below 2^16 and `clamp` is at most 2^31.
     let bound = (f64::from(cohort) * clamp as f64 + tail) * (1.0 + 4.0 * f64::EPSILON);
     let length = u64::BITS - (bound as u64).leading_zeros();
     (length + 1).clamp(MIN_LANE_BITS, MAX_LANE_BITS) as u8

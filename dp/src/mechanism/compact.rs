@@ -24,8 +24,8 @@ const SHARED_BIAS: f64 = 1.0 / 65_536.0 + 1.0 / (1_u64 << 40) as f64;
 
 /// Bound on how much floating-point error in the rotation adds to a unit's influence, relative to the clip norm. Each
 /// of at most two transforms takes at most 20 levels of additions and one scaling, each exact up to u = 2^-53 relative
-/// to the vector's length; the error is at most `2 * 24 u` of the length of either of two neighbouring sums, which is
-/// at most 2^26 clip norms: 96 * 2^26 u = 7.2e-7.
+/// to the vector's L2 norm. Each of two neighbouring sums thus errs by at most `2 * 24 u` of its norm, which is at most
+/// 2^26 clip norms. The total is 96 * 2^26 u = 7.2e-7.
 pub(crate) const ROTATION_ERROR: f64 = 1e-6;
 
 /// Compact encoding of a release.
@@ -48,7 +48,7 @@ impl Compact {
     }
 }
 
-/// Returns a bound, exceeded with probability at most [`BETA`], on the L2 distance between two vectors of `d`
+/// Returns a bound D, exceeded with probability at most [`BETA`], on the L2 distance between two vectors of `d`
 /// coordinates that are rounded with the same randomness and were at most `before` apart:
 /// `D^2 = M^2 + d/4 + sqrt(2 ln(1/beta)) (M + sqrt(d)/2)` (the bound on which Kairouz, Liu, Steinke 2021 condition
 /// their rounding, used here without the condition), with `M = before + sqrt(d) 2^-16` for the shared bits.

@@ -82,8 +82,9 @@ impl Encoding {
     /// units in a node's batch (1 to 2^26).
     ///
     /// The scale is that of a private release. With `finest`, it is instead the finest scale at which the sum of all
-    /// units fits into 32 bits. That suits sums whose differences matter, and counts, which clamping would falsify. The
-    /// clamp is the largest value that a batch can reach, or the largest with `n * clamp < 2^31` if that is smaller.
+    /// units fits into 32 bits. That suits sums that need high precision because their differences are used, and
+    /// counts, which clamping would falsify. The clamp is the largest value that a batch can reach, or the largest with
+    /// `cohort * clamp < 2^31` if that is smaller.
     ///
     /// # Errors
     /// If a parameter is outside its domain.
@@ -124,11 +125,11 @@ mod tests {
     #[test]
     fn the_sum_cannot_wrap() {
         for cohort in [1, 2, 3, 7, 100, 65_535] {
-            let release = Encoding::plain((1.0, 1.0), (10_000, cohort), MAX_TERMS, false).unwrap();
-            assert!(i64::from(cohort) * release.clamp < 1 << 31);
-            assert!(i64::from(cohort) * (release.clamp + 1) >= 1 << 31);
-            assert_eq!(release.scale, 10_000.0);
-            assert_eq!(release.lane_bits, 32);
+            let encoding = Encoding::plain((1.0, 1.0), (10_000, cohort), MAX_TERMS, false).unwrap();
+            assert!(i64::from(cohort) * encoding.clamp < 1 << 31);
+            assert!(i64::from(cohort) * (encoding.clamp + 1) >= 1 << 31);
+            assert_eq!(encoding.scale, 10_000.0);
+            assert_eq!(encoding.lane_bits, 32);
         }
         for (clip_norm, shape, units) in [
             (0.0, (1, 1), 1),
@@ -147,16 +148,16 @@ mod tests {
             dimension in 1..1_000_000_usize, cohort in 1..=u16::MAX, log_units in 0..26_u32,
         ) {
             let units = 1 << log_units;
-            let release = Encoding::plain((1.0, 0.5), (dimension, cohort), units, false).unwrap();
-            let extreme = i64::from(cohort) * release.clamp;
-            prop_assert!((8..=32).contains(&release.lane_bits));
-            prop_assert!(extreme < 1 << (release.lane_bits - 1));
-            prop_assert!(release.lane_bits == 8 || extreme >= 1 << (release.lane_bits - 2));
+            let plain = Encoding::plain((1.0, 0.5), (dimension, cohort), units, false).unwrap();
+            let max_sum = i64::from(cohort) * plain.clamp;
+            prop_assert!((8..=32).contains(&plain.lane_bits));
+            prop_assert!(max_sum < 1 << (plain.lane_bits - 1));
+            prop_assert!(plain.lane_bits == 8 || max_sum >= 1 << (plain.lane_bits - 2));
             let reach = units as f64 * 100.0 * (dimension as f64).sqrt();
-            prop_assert!(release.clamp as f64 >= reach || extreme + i64::from(cohort) >= 1 << 31);
+            prop_assert!(plain.clamp as f64 >= reach || max_sum + i64::from(cohort) >= 1 << 31);
             let more = (dimension, cohort.saturating_add(1));
             let more = Encoding::plain((1.0, 0.5), more, units, false);
-            prop_assert!(more.unwrap().lane_bits >= release.lane_bits);
+            prop_assert!(more.unwrap().lane_bits >= plain.lane_bits);
         }
     }
 }

@@ -33,7 +33,7 @@ impl NoiseScope {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseParameters {
-    /// L2 clip norm of one unit's contribution, in real units.
+    /// L2 clip norm of one privacy unit's contribution, before scaling to integers.
     pub clip_norm: f64,
     /// Coordinates d of the vector.
     pub dimension: usize,
@@ -61,8 +61,8 @@ pub struct ReleaseParameters {
     /// The noise shares on which the guarantee relies.
     #[serde(default, skip_serializing_if = "NoiseScope::is_default")]
     pub noise: NoiseScope,
-    /// Adaptive clipping: the last coordinate counts the units within the clip norm, with a noise of
-    /// at least this standard deviation, in units. `clip_norm` is then that of the first round; see
+    /// Adaptive clipping: the last coordinate counts the privacy units whose contribution is within the clip norm. The
+    /// noise on that count has at least this standard deviation. `clip_norm` is then that of the first round; see
     /// [`Release::count_scale`](super::Release).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count_noise: Option<f64>,
@@ -78,8 +78,8 @@ pub struct ReleaseParameters {
     /// lane without leaving room for the others. Wide encoding only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub apart: bool,
-    /// The magnitude, in real units, that every node's coordinate must hold without clamping. The scale is coarsened as
-    /// far as this requires; if unset, the default scale applies. Wide encoding only.
+    /// The magnitude, before scaling to integers, that every node's coordinate must hold without clamping. The scale is
+    /// coarsened as far as this requires; if unset, the default scale applies. Wide encoding only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub room: Option<f64>,
 }
@@ -131,11 +131,11 @@ impl ReleaseParameters {
     /// Returns the maximum of `float_error` and the bound for a plain f64 sum, plus the rotation's rounding error in
     /// compact encoding.
     ///
-    /// The second bound grows with the square of `max_units_per_node`: 2 % at ten million, 55 % at fifty million. Wide
-    /// encoding is derived for at most 2^20 units, regardless of the table's size. Compact encoding needs the full
-    /// count for its clamp and pays this bound, although nodes sum in groups, which `float_error` already covers.
-    /// Dropping the plain-sum bound would change the release for every party without benefit: samples of such tables
-    /// fill nearly all 32 bits of a lane, so wide encoding does equally well.
+    /// The plain-sum bound grows with the square of `max_units_per_node`: 2 % at ten million, 55 % at fifty million.
+    /// Wide encoding is derived for at most 2^20 units, regardless of the table's size. Compact encoding needs the full
+    /// count for its clamp and pays this bound, although nodes add up partial sums, whose smaller error `float_error`
+    /// already covers. Dropping the plain-sum bound would change the release for every party without benefit: sums over
+    /// samples of such large tables fill nearly all 32 bits of a lane, so wide encoding does equally well.
     ///
     /// # Errors
     /// If `max_units_per_node` is outside its domain.

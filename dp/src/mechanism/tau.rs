@@ -2,14 +2,13 @@
 
 use std::f64::consts::PI;
 
-/// Bound tau on the log-ratio, in one coordinate, between the sum of `shares` independent discrete
-/// Gaussians of standard parameter `sigma_local` (at least 1/2) and a discrete Gaussian of the summed
-/// variance: `10 * sum_{k=1}^{h-1} exp(-2 pi^2 sigma^2 k/(k+1))` (Kairouz, Liu, Steinke 2021,
-/// theorem 11). Here h is `shares`. The bound is exactly 0 for one share.
+/// Bound tau on the log-ratio, in one coordinate, between the sum of `shares` independent discrete Gaussians with
+/// parameter `sigma_local` (at least 1/2) and a discrete Gaussian of the summed variance:
+/// `10 * sum_{k=1}^{h-1} exp(-2 pi^2 sigma^2 k/(k+1))` (Kairouz, Liu, Steinke 2021, theorem 11). Here h is `shares`.
+/// The bound is exactly 0 for one share.
 ///
-/// The result is rounded up to a power of two, and never below the smallest normal number: so it is
-/// the same on every processor whatever its mathematical library, and stays a bound where the
-/// exponentials vanish in f64.
+/// The result is rounded up to a power of two, and never below the smallest normal `f64`. It is therefore the same with
+/// every processor and math library, and stays a bound where the exponentials underflow.
 pub fn discrete_sum_tau(sigma_local: f64, shares: u16) -> f64 {
     if shares <= 1 {
         return 0.0;

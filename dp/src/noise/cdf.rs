@@ -1,5 +1,5 @@
-//! Cumulative probabilities to 128 bits from weights in fixed point with 256 fractional bits, and the
-//! weights of the discrete Gaussian.
+//! Computes the weights (unnormalised probabilities) of the discrete Gaussian in fixed point with 256 fractional bits,
+//! and from them the cumulative probabilities to 128 bits.
 
 use dashu_base::Sign;
 use dashu_float::{FBig, round::mode::HalfEven};
@@ -100,6 +100,7 @@ mod tests {
         }
     }
 
+    /// Rows of `(sigma, k, P(X <= -k))`.
     const KNOWN: [(f64, usize, f64); 6] = [
         (0.5, 1, 0.10671464647902605),
         (1.0, 1, 0.30052886086656915),

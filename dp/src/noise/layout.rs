@@ -16,11 +16,11 @@ const RADIUS_IN_SIGMAS: f64 = 13.4;
 pub(super) struct Layout {
     /// The realised sigma, rounded down.
     pub sigma: f64,
-    /// Parameter of the table, exact.
+    /// The exact sigma of the distribution in the table.
     pub table_sigma: f64,
     /// The factor k of the second draw, or 0 if there is only one draw.
     pub stride: i64,
-    /// Total variation of one sample.
+    /// A bound on the total variation distance of one sample from the discrete Gaussian.
     pub total_variation: f64,
 }
 
@@ -43,7 +43,7 @@ impl Layout {
     }
 }
 
-/// Entries on one side of a table, zero excluded.
+/// Returns the number of table entries on each side of zero.
 pub(super) fn table_radius(table_sigma: f64) -> u32 {
     (RADIUS_IN_SIGMAS * table_sigma).ceil() as u32 + 2
 }
@@ -51,8 +51,8 @@ pub(super) fn table_radius(table_sigma: f64) -> u32 {
 /// 2^-128.
 const ULP_128: f64 = 1.0 / (18_446_744_073_709_551_616.0 * 18_446_744_073_709_551_616.0);
 
-/// A conservative bound on a table's total variation: half the sum of the errors, which are 2^-128 per entry, twice
-/// that at 0, and the tails.
+/// A conservative bound on a table's total variation: half the sum of the errors in all probabilities. These are 2^-128
+/// per entry, twice that for the value 0, and the mass of the omitted tails.
 fn table_variation(table_sigma: f64) -> f64 {
     (2.0 * f64::from(table_radius(table_sigma)) + 8.0) * ULP_128
 }
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn total_variation_is_as_small_as_promised() {
+    fn total_variation_is_negligible_for_a_large_job() {
         assert_eq!(ULP_128, 2.0_f64.powi(-128));
         for sigma in [0.5, 1.0, 1024.0, 1025.0, 8000.0, 1e5, 2.0_f64.powi(28)] {
             let layout = Layout::new(sigma).unwrap();

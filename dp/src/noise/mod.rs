@@ -29,8 +29,9 @@ pub use prepared::PreparedNoise;
 
 /// Sampler of the discrete Gaussian on the integers, `P(x) ~ exp(-x^2 / (2 sigma^2))`.
 ///
-/// Up to sigma = 1024 one inverse-CDF table with 128-bit thresholds; above, `x1 + k x2` with two draws
-/// from one small table (see [`total_variation_bound`] for why that is a discrete Gaussian).
+/// Up to sigma = 1024, a sample is one draw from an inverse-CDF table with 128-bit thresholds. Above that, it is
+/// `x1 + k x2`, for an integer stride k and two draws from one small table (see [`total_variation_bound`] for why that
+/// is a discrete Gaussian).
 #[derive(Debug, Clone)]
 pub struct DiscreteGaussian {
     layout: Layout,
@@ -84,7 +85,7 @@ impl DiscreteGaussian {
         self.sum.sample_each(values, rng, |value, noise| *value = value.wrapping_add(noise));
     }
 
-    /// A vector of `len` independent samples, to be added once and later.
+    /// Draws `len` independent samples in advance. They can be added to only one vector.
     pub fn prepare<R: RngCore + CryptoRng + ?Sized>(
         &self,
         len: usize,
@@ -97,8 +98,8 @@ impl DiscreteGaussian {
 /// Bound on the total variation distance of one sample of [`DiscreteGaussian::new`] with this sigma,
 /// without building its table.
 ///
-/// One table: its thresholds are exact cumulative probabilities rounded down to multiples of 2^-128,
-/// so every probability is off by at most 2^-128 and what lies beyond the table is below 2^-128.
+/// One table: its thresholds are exact cumulative probabilities rounded down to multiples of 2^-128, so every
+/// probability is off by at most 2^-128 and the probability of all values beyond the table is below 2^-128.
 ///
 /// Two levels: for x1, x2 from N_Z(0, s^2) the distribution of `x1 + k x2` is, completing the square,
 /// `exp(-x^2 / (2 (1+k^2) s^2)) * sum_y exp(-(y - c_x)^2 / (2v))` up to a constant, with

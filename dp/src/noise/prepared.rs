@@ -1,7 +1,7 @@
 //! Noise drawn before it is needed: one vector, for one attempt of one round.
 //!
-//! Drawing takes a time that depends a little on what is drawn, so it is done while no peer waits.
-//! The vector records neither its attempt nor its distribution, so the caller must store it with the kind of attempt.
+//! Drawing takes a time that depends a little on what is drawn, so it is done while no peer waits. The vector records
+//! neither its attempt nor its distribution, so the caller must keep track of the release for which it was drawn.
 
 use std::fmt;
 
@@ -11,8 +11,8 @@ use zeroize::Zeroizing;
 use super::sum::TableSum;
 use crate::error::DpError;
 
-/// A vector of noise that can be added once: adding consumes it, and it is overwritten then or when it
-/// is dropped. It cannot be cloned, read or printed. Four bytes a coordinate.
+/// A vector of noise that can be added once: adding consumes it, and it is overwritten then or when it is dropped. It
+/// cannot be cloned, read or printed. It takes four bytes per coordinate.
 ///
 /// Values are kept modulo 2^32. Lanes have at most 32 bits, so this reduction does not change the vector that is sent
 /// to secure aggregation.

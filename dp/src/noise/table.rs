@@ -1,8 +1,8 @@
 //! Inverse-CDF sampling from a table with 128-bit thresholds.
 //!
-//! A sample is the number of thresholds that a uniform 128-bit word reaches. Its first 32 bits decide
-//! almost always, by one lookup and one comparison without a branch; the other 96 are read only if
-//! the first 32 equal those of a threshold. This module is independent of the distribution and the random generator.
+//! A sample is the number of thresholds at or below a uniform 128-bit word, minus an offset. The word's first 32 bits
+//! decide almost always, by one lookup and one comparison without a branch; the other 96 are read only if the first 32
+//! equal those of a threshold. This module is independent of the distribution and the random generator.
 
 /// Number of leading bits of a word that are compared first.
 const PREFIX_BITS: u32 = 32;
@@ -14,9 +14,9 @@ const SEARCH_FLAG: u32 = 1 << 31;
 #[derive(Debug, Clone)]
 pub(super) struct Table {
     thresholds: Vec<u128>,
-    /// The guide table, indexed by a word's leading bits. Lower half: how many thresholds lie below the cell, and
-    /// [`SEARCH_FLAG`] if more than one lies in it. Upper half: the first 32 bits of the only one, or all
-    /// ones if there is none.
+    /// The guide table, indexed by a word's leading bits. The low 32 bits of a cell hold the number of thresholds below
+    /// the cell, and [`SEARCH_FLAG`] if more than one lies in it. The high 32 bits hold the first 32 bits of the cell's
+    /// only threshold, or all ones if there is none.
     cells: Box<[u64]>,
     /// How far a 32-bit word is shifted to give its cell.
     shift: u32,
@@ -26,8 +26,8 @@ pub(super) struct Table {
 
 impl Table {
     /// Builds the table of a symmetric distribution from its lower tail: `P(X <= -k)` for k = K..=1 in units of 2^-128,
-    /// strictly positive, ascending, below one half. `spread`, about its standard deviation, only decides how fine the
-    /// guide is.
+    /// strictly positive, ascending, below one half. `spread` is the approximate standard deviation, and only
+    /// determines the size of the guide table.
     pub fn new(tail: &[u128], spread: f64) -> Self {
         // P(X <= k) = 1 - P(X <= -k-1): the mirrored half is the two's complement. P(X <= K) = 1
         // needs no threshold.

@@ -4,8 +4,8 @@
 use super::*;
 use crate::rng::SecretRng;
 
-/// Chi-square statistic of `n` samples against the discrete Gaussian with parameter `sigma`, in about
-/// fifty bins and the two tails, as (statistic - degrees) / sqrt(2 degrees).
+/// Chi-square statistic of `n` samples against the discrete Gaussian with parameter `sigma`, in about fifty bins and
+/// the two tails, as the z-score `(statistic - k) / sqrt(2 k)` for `k` degrees of freedom.
 fn chi_square_z_score(sampler: &DiscreteGaussian, sigma: f64, n: usize, seed: u8) -> f64 {
     let mut rng = SecretRng::danger_deterministic([seed; 32]);
     let width = ((sigma / 8.0).floor() as i64).max(1);
@@ -77,7 +77,7 @@ fn first_four_moments_match_the_normal_distribution() {
         let mean_of =
             |p: i32| values.iter().map(|x| (*x as f64 / sigma).powi(p)).sum::<f64>() / n as f64;
         let root = (n as f64).sqrt();
-        // For sigma >= 1 the moments are those of the normal law within 1e-7.
+        // For sigma >= 1 the moments are those of the normal distribution within 1e-7.
         assert!(mean_of(1).abs() < 5.0 / root, "sigma {sigma}");
         assert!((mean_of(2) - 1.0).abs() < 5.0 * 2.0_f64.sqrt() / root, "sigma {sigma}");
         assert!(mean_of(3).abs() < 5.0 * 15.0_f64.sqrt() / root, "sigma {sigma}");
@@ -103,7 +103,8 @@ fn residues_are_uniform_at_two_levels() {
     assert!((chi2 - 47.0).abs() < 5.0 * 94.0_f64.sqrt(), "{chi2}");
 }
 
-/// Largest |log ratio| between the distribution of x1 + k x2 and the discrete Gaussian, by convolution.
+/// Returns the range (maximum minus minimum) of the log ratio between the distribution of `x1 + k x2` and the discrete
+/// Gaussian, computed by convolution. `s` is the sigma of `x1` and `x2`.
 fn log_ratio(s: f64, k: i64) -> f64 {
     let reach = (9.0 * s) as i64;
     let weight = |x: i64, s2: f64| (-((x * x) as f64) / (2.0 * s2)).exp();

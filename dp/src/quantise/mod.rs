@@ -13,12 +13,12 @@
 //! (Hacker's Delight, 2nd edition, section 17-4), the remainder r in [-1/2, 1/2] is exact, and so are the comparisons
 //! of U and U - 1 with it. In distribution this is `floor(x + U')`, U' = 1 - U.
 //!
-//! U's upper 16 bits are drawn for every coordinate; its lower 36 bits are drawn once for a tile of
-//! [`TILE`] coordinates. So every U is uniform and the rounding unbiased to 2^-52, at two random bytes
-//! a coordinate. Two coordinates of a tile are dependent only through the shared bits, which move
-//! a probability by less than 2^-16: the covariance of their roundings is at most 2^-34. Privacy asks
-//! nothing of U except that it does not depend on the data: |v - x| < 1 always, and with the same U
-//! two inputs differ by less than |x - y| + 1, whatever U is and even if it were known.
+//! U's upper 16 bits are drawn for every coordinate; its lower 36 bits are drawn once for a tile of [`TILE`]
+//! coordinates. So every U is uniform and the rounding unbiased to 2^-52, at two random bytes a coordinate. Two
+//! coordinates of a tile are dependent only through the shared bits, which move a probability by less than 2^-16: the
+//! covariance of their roundings is at most 2^-34. Privacy asks nothing of U except that it does not depend on the
+//! data: the result always differs from x by less than 1, and with the same U the results for x and y differ by less
+//! than |x - y| + 1, whatever U is and even if it were known.
 
 use aes::Aes256;
 use ctr::Ctr128BE;
@@ -90,7 +90,8 @@ const MAX_CLAMP: i64 = 1 << 50;
 /// 1.5 * 2^52. All f64 values within 2^51 of it are integers, so adding it rounds to the nearest integer.
 const ROUNDING_OFFSET: f64 = 6_755_399_441_055_744.0;
 
-/// Replaces `out` with the rounded `sum`. It grows by tiles, which are in the cache when they are written.
+/// Replaces `out` with the rounded `sum`. `out` grows one tile at a time, so that each tile is still in the CPU cache
+/// when it is filled.
 fn quantise_tiles<T, L, R>(
     sum: &[T],
     scale: f64,
@@ -155,7 +156,7 @@ fn fill_keystream(stream: &mut Ctr128BE<Aes256>, bytes: &mut [u8]) {
 #[inline(always)]
 fn round_one(value: f64, scale: f64, bound: f64, uniform: u64) -> i64 {
     let scaled = scale * value;
-    // Selections, not min() and max(): one instruction each. NaN is replaced below.
+    // Unlike `min` and `max`, these conditionals compile to one instruction each. NaN is replaced below.
     let below = if scaled < bound { scaled } else { bound };
     let clamped = if below > -bound { below } else { -bound };
     let usable = (value.abs() <= f64::MAX) & !scaled.is_nan();

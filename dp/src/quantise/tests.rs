@@ -1,4 +1,4 @@
-//! Tests of the quantiser: unbiased, exact at the edges, 1-Lipschitz, and the same for every output.
+//! Tests of the quantiser: unbiased, exact at the edges, 1-Lipschitz, and the same for every output type.
 
 use proptest::prelude::*;
 use rand_core::RngCore;

@@ -9,7 +9,7 @@ impl PrivacyStatement {
     /// itself a bound. It is omitted in mode `none` and if the noise is too small.
     ///
     /// # Errors
-    /// If the statement's parameters describe no job.
+    /// If no job can be reconstructed from the statement's parameters.
     pub fn with_estimates(mut self) -> Result<Self, DpError> {
         if self.claims.is_none() {
             return Ok(self);

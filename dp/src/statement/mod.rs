@@ -39,7 +39,7 @@ pub enum Mode {
     Record,
     /// Distributed noise; differential privacy for all of a person's records at one agency.
     Person,
-    /// Every node adds the whole noise; for one record, or for a person.
+    /// Every node adds the whole noise; differential privacy for one record or one person.
     RecordLocal,
     /// Distributed noise; differential privacy for the whole contribution of an agency.
     Silo,
@@ -156,10 +156,11 @@ pub struct AdversaryClaim {
     pub adversary: Adversary,
     /// Noise shares of a main release that this adversary does not know.
     pub honest_shares: u16,
-    /// The guarantee. It is absent if the allowances for rounding, sampler error, masking and cryptography use up all
+    /// The guarantee. It is absent if the allowances for rounding, sampler error, masking and cryptography exceed half
     /// of delta.
     pub guarantee: Option<Guarantee>,
-    /// Numerical ESTIMATE of epsilon by privacy-loss distributions, below the bound; not a bound.
+    /// Numerical ESTIMATE of epsilon by privacy-loss distributions. It never exceeds the epsilon of `guarantee`, and is
+    /// not a proven bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pld_estimate: Option<f64>,
 }
@@ -172,7 +173,7 @@ pub struct ReleaseClaim {
     pub kind: String,
     /// Number of charged releases, including retries.
     pub count: u32,
-    /// The privacy units that these releases use.
+    /// The data partition (training, held-out or all privacy units) that these releases use.
     #[serde(default, skip_serializing_if = "Part::is_all")]
     pub part: Part,
     /// All parameters and what is derived from them.

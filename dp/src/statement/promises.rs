@@ -56,6 +56,7 @@ pub(super) fn warning(mode: Mode) -> Option<&'static str> {
     }
 }
 
+/// The sampling claim if the privacy unit is an agency. "none" means that there is no sampling.
 const EVERY_SILO: &str = "none: every agency of the cohort takes part in every round";
 
 const PARTITIONED: &str = "a unit's own content determines whether it is held out for evaluation \
@@ -106,7 +107,7 @@ pub(super) fn mechanism(
 const NOTATION: &str = "notation: s is the scale, d the dimension, clip the clip norm, z the \
     noise multiplier, D the sensitivity after scaling and h the number of honest noise shares";
 
-/// How contributions become integers where sums are rounded.
+/// The passage of `DISTRIBUTED`, `LOCAL` and `CENTRAL` that exact encoding replaces with `WHOLE_NUMBERS`.
 const ROUNDED_SUMS: &str = "contributions clipped in L2, summed, scaled by s = 100 sqrt(d) / clip, clamped, \
 rounded stochastically";
 
@@ -115,6 +116,7 @@ const WHOLE_NUMBERS: &str = "a count of one is encoded as s, and each value in [
     separately and stochastically rounded to an integer of magnitude at most s; the integer sums \
     are clamped";
 
+/// The scale of wide (default) encoding, as it appears in the mechanism texts. Compact encoding replaces it.
 const WIDE_SCALE: &str = "s = 100 sqrt(d) / clip";
 
 const COMPACT: &str = "training releases use compact encoding: sums are rotated with public \
@@ -194,6 +196,7 @@ const TIME: &str = "training time, insofar as it depends on anything other than 
 const RECORD_LIMIT: &str = "records beyond a node's limit of 52,428,800: above that limit, adding \
     one record displaces another";
 
+/// The limitations of every private job. The "cell" is a record's value in the column that identifies persons.
 const NOT_COVERED: [&str; 6] = [
     "the definition of a privacy unit: a record is one record of the parsed file, and a person is \
      identified by the exact text of a cell",

@@ -27,6 +27,7 @@ const SIMULATED_WITHOUT_NOISE: &str =
 const SIMULATION_TRUST: &str =
     "this simulation: the machine that ran it had access to every agency's records and randomness";
 
+/// The entry in `cryptography`. "none" means no cryptographic assumptions. The wording is fixed.
 const NO_MASKS: &str = "this simulation: none, because vectors were summed without masks";
 
 impl PrivacyStatement {
@@ -152,7 +153,7 @@ mod tests {
         }
     }
 
-    /// Earlier formats listed trust assumptions about noise even for jobs without it.
+    /// Formats 1 and 2 listed trust assumptions about noise even for jobs without it.
     #[test]
     fn old_plain_statements_verify_against_their_own_format() {
         let old = PrivacyStatement::for_plain_job_in_format(2, identification());

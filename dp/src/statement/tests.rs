@@ -73,7 +73,7 @@ fn round_trip_and_verification() {
 #[test]
 fn verification_detects_every_tampered_claim() {
     let original = serde_json::to_value(statement()).unwrap();
-    let first = "/claims/releases/0";
+    let first_release = "/claims/releases/0";
     for (pointer, value) in [
         ("/format", json!(1)),
         ("/adjacency", json!("replace one unit")),
@@ -120,8 +120,8 @@ fn verification_detects_every_tampered_claim() {
         assert!(verdict.is_err(), "{pointer} was changed unnoticed");
     }
     let mut with_unknown_field = original;
-    with_unknown_field.pointer_mut(first).unwrap()["extra"] = json!(1);
-    assert!(reread(with_unknown_field).is_err(), "unknown fields are accepted");
+    with_unknown_field.pointer_mut(first_release).unwrap()["extra"] = json!(1);
+    assert!(reread(with_unknown_field).is_err(), "unknown fields must be rejected");
 }
 
 /// Format 1 states the guarantee against the public assuming no dropouts.
@@ -140,28 +140,28 @@ fn format_1_statement_verifies_under_its_own_assumptions() {
 /// Statements with loss distributions and held-out units also round-trip and detect tampering.
 #[test]
 fn pld_statement_has_lower_epsilon_and_detects_tampering() {
-    let old = job();
+    let base_job = job();
     let evaluated = |accountant, partitioned: bool| {
         let part = |part| if partitioned { part } else { Part::All };
         let evaluation = ReleaseSeries {
             kind: "evaluation".into(),
             count: 9,
             part: part(Part::HeldOut),
-            ..old.others[0].clone()
+            ..base_job.others[0].clone()
         };
-        let others = vec![old.others[0].clone(), evaluation];
-        let main = ReleaseSeries { part: part(Part::Trained), ..old.main.clone() };
-        let job = JobPrivacy { others, main, accountant, ..old.clone() };
+        let others = vec![base_job.others[0].clone(), evaluation];
+        let main = ReleaseSeries { part: part(Part::Trained), ..base_job.main.clone() };
+        let job = JobPrivacy { others, main, accountant, ..base_job.clone() };
         PrivacyStatement::for_job_in(Wording::Legacy, &job, about()).unwrap()
     };
     let epsilon = |s: &PrivacyStatement| s.claims.as_ref().unwrap().epsilon;
     let renyi = evaluated(Accountant::Renyi, false);
-    let [together, partitioned] =
+    let [unpartitioned, partitioned] =
         [false, true].map(|partitioned| evaluated(Accountant::Losses, partitioned));
-    assert!(epsilon(&together) < 0.95 * epsilon(&renyi));
-    assert!(epsilon(&partitioned) < 0.97 * epsilon(&together));
-    assert_eq!([renyi.format, together.format, partitioned.format], [2, 3, 3]);
-    for statement in [&renyi, &together, &partitioned] {
+    assert!(epsilon(&unpartitioned) < 0.95 * epsilon(&renyi));
+    assert!(epsilon(&partitioned) < 0.97 * epsilon(&unpartitioned));
+    assert_eq!([renyi.format, unpartitioned.format, partitioned.format], [2, 3, 3]);
+    for statement in [&renyi, &unpartitioned, &partitioned] {
         let text = serde_json::to_string(statement).unwrap();
         let parsed: PrivacyStatement = serde_json::from_str(&text).unwrap();
         parsed.verify().unwrap();

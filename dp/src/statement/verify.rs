@@ -13,7 +13,7 @@ use crate::error::DpError;
 const TOLERANCE: f64 = 1e-9;
 
 impl PrivacyStatement {
-    /// Recomputes the ledger's epsilon from the stated release parameters, counts and delta.
+    /// Recomputes the budget ledger's epsilon from the stated release parameters, counts and delta.
     ///
     /// # Errors
     /// [`DpError::NoGuarantee`] in mode `none`, or any error caused by invalid parameters.
@@ -25,7 +25,7 @@ impl PrivacyStatement {
     ///
     /// # Errors
     /// [`DpError::NoGuarantee`] in mode `none`, or if the list of releases is empty, names a kind twice or with an
-    /// invalid label, or has one besides the main kind that is never charged.
+    /// invalid label, or has an auxiliary kind with a count of zero.
     pub fn job(&self) -> Result<JobPrivacy, DpError> {
         let claims = self.claims.as_ref().ok_or(DpError::NoGuarantee)?;
         let Some((main, others)) = claims.releases.split_last() else {
@@ -53,9 +53,9 @@ impl PrivacyStatement {
         Ok(JobPrivacy { others, main: planned(main), delta: claims.delta, accountant })
     }
 
-    /// Recomputes everything and compares: texts exactly, numbers to 1e-9. The software's version and
-    /// the identification are not derived and not compared, except that an audit's lower
-    /// bound above epsilon refutes the statement.
+    /// Recomputes everything and compares: texts exactly, numbers to a relative tolerance of 1e-9. The software's
+    /// version and the identification are not derived and not compared, except that an audit's lower bound above
+    /// epsilon refutes the statement.
     ///
     /// # Errors
     /// [`DpError::Mismatch`] with the first claim that does not hold.

@@ -1,10 +1,9 @@
 //! Composes privacy-loss distributions by fast Fourier transform and reads epsilon off the result.
 //!
-//! The distributions are tilted by `e^(theta loss)` before the transform, with theta at the saddle
-//! point of the wanted delta, and back afterwards: so the part of the composed distribution that
-//! determines delta is where the transform is exact, however small delta is. A transform of finite
-//! length wraps around; wrapped mass can only increase delta, and mass above the window is
-//! bounded by Chernoff's inequality and added to delta.
+//! The distributions are tilted by `e^(theta loss)` before the transform, with theta at the saddle point of the wanted
+//! delta, and tilted back afterwards. As a result, the part of the composed distribution that determines delta is where
+//! the transform is most accurate, however small delta is. A transform of finite length wraps around; wrapped mass can
+//! only increase delta, and mass above the window is bounded by Chernoff's inequality and added to delta.
 
 use super::fourier::{Complex, Fourier};
 use super::grid::LossGrid;
@@ -28,10 +27,10 @@ const WINDOW_STD_DEVIATIONS: f64 = 10.0;
 /// Relative allowance for f64 rounding in epsilon.
 const ROUNDING_MARGIN: f64 = 1e-7;
 
-/// Epsilon of a composition in one direction.
+/// Returns the epsilon of a composition for one direction of adjacency: adding or removing a privacy unit.
 pub(super) fn epsilon(uses: &Uses, direction: Direction, delta: f64) -> Result<f64, DpError> {
-    let total: f64 = uses.iter().map(|(_, count)| f64::from(*count)).sum();
-    let tail = delta * TRUNCATION_DELTA_SHARE / total;
+    let total_releases: f64 = uses.iter().map(|(_, count)| f64::from(*count)).sum();
+    let tail = delta * TRUNCATION_DELTA_SHARE / total_releases;
     let max_loss_range = uses
         .iter()
         .map(|(mechanism, _)| loss_range(mechanism, direction, tail))
@@ -44,7 +43,7 @@ pub(super) fn epsilon(uses: &Uses, direction: Direction, delta: f64) -> Result<f
     let theta = coarse.saddle_point(delta);
     let [_, mean, variance] = coarse.cumulant(theta);
     // Choose the fine grid's step for a relative error of about `GRID_ERROR`, within the limit of `MAX_POINTS`.
-    let target_step_squared = 12.0 * GRID_ERROR * mean.abs().max(1e-2) / ((theta + 1.0) * total);
+    let target_step_squared = 12.0 * GRID_ERROR * mean.abs().max(1e-2) / ((theta + 1.0) * total_releases);
     let min_step =
         max_loss_range.max(2.0 * WINDOW_STD_DEVIATIONS * variance.sqrt()) * 4.0 / MAX_POINTS;
     let step = target_step_squared.sqrt().min(max_loss_range / 64.0).max(min_step);
@@ -84,7 +83,7 @@ impl Composition {
 
     /// Returns the tilt theta at which the rate function `theta K' - K` reaches `ln(1/delta)`, where `K` is the
     /// cumulant generating function. If nine tenths of the rate's supremum is less, as when the largest loss is a point
-    /// mass, that is the target instead. The rate at theta = 1e5 stands for the supremum.
+    /// mass, that is the target instead. The rate at theta = 1e5 approximates the supremum.
     fn saddle_point(&self, delta: f64) -> f64 {
         let rate = |theta: f64| {
             let [k, mean, _] = self.cumulant(theta);
@@ -103,8 +102,7 @@ impl Composition {
         high
     }
 
-    /// The smallest epsilon in the window whose delta is small enough; `None` if the window is too
-    /// narrow to tell.
+    /// The smallest epsilon in the window whose delta is at most `delta`; `None` if the window is too narrow to tell.
     fn epsilon_in(&self, window: &Window, theta: f64, step: f64, delta: f64) -> Option<f64> {
         let upper_tail_mass = self.mass_above(window.high, theta);
         let infinity: f64 = self.0.iter().map(|(grid, count)| count * grid.infinity).sum();
@@ -144,8 +142,7 @@ impl Composition {
         None
     }
 
-    /// Chernoff's bound on the probability that the sum is above `high`, at the better of a few
-    /// tilts.
+    /// Chernoff's bound on the probability that the sum is above `high`, at the best of a few tilts.
     fn mass_above(&self, high: f64, theta: f64) -> f64 {
         let max_loss: f64 = self.0.iter().map(|(grid, count)| count * grid.max_finite_loss()).sum();
         if max_loss <= high {

@@ -1,8 +1,8 @@
 //! A radix-2 complex fast Fourier transform, as needed for composition.
 //!
 //! The forward transform produces frequencies in bit-reversed order, and the backward transform expects that order,
-//! which does not affect pointwise operations. A general FFT library supports every length and takes longer to compile
-//! than the rest of this crate.
+//! which does not affect pointwise operations. No FFT library is used, because one that supports every length takes
+//! longer to compile than the rest of this crate.
 
 use std::ops::{Add, Mul, Sub};
 

@@ -53,8 +53,8 @@ impl LossGrid {
         (self.first + last as i64) as f64 * self.step
     }
 
-    /// Logarithm of the moment generating function at `theta`, with its first two derivatives, of the
-    /// finite part.
+    /// Returns the logarithm of the finite losses' moment generating function at `theta`, and its first two
+    /// derivatives.
     pub fn cumulant(&self, theta: f64) -> [f64; 3] {
         let loss = |i: usize| (self.first + i as i64) as f64 * self.step;
         let nonzero_masses = || self.mass.iter().enumerate().filter(|(_, m)| **m > 0.0);
@@ -83,6 +83,7 @@ mod tests {
     #[test]
     fn discretisation_preserves_mass_and_dominates() {
         let mut grid = LossGrid::new(0.25, -1.0, 1.0);
+        // Pairs of (loss, mass).
         let atoms = [(-0.9, 0.2), (0.0, 0.3), (0.61, 0.5)];
         atoms.iter().for_each(|(loss, mass)| grid.add(*loss, *mass));
         let loss_at = |i: usize| (grid.first + i as i64) as f64 * grid.step;

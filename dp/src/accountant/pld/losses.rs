@@ -87,12 +87,13 @@ pub(super) fn discretise(
     grid
 }
 
-/// Returns the number of intervals for which the loss changes by at most a third of a step in each.
+/// Returns the number of intervals for which the loss changes by at most a third of a grid step in each. `spread`
+/// bounds the change of the loss over all intervals.
 fn piece_count(spread: f64, step: f64) -> f64 {
     (3.0 * spread / step).clamp(1.0, MAX_PIECES).ceil()
 }
 
-/// Standard deviations beyond which a Gaussian has at most `tail` on a side.
+/// Returns the number of standard deviations beyond which each tail of a Gaussian has a probability of at most `tail`.
 fn tail_deviations(tail: f64) -> f64 {
     (-2.0 * tail.ln()).sqrt()
 }
@@ -113,6 +114,7 @@ fn integrate(
         let start = from + width * piece as f64;
         let right = loss(start + width);
         let (low, high) = (left.min(right), left.max(right));
+        // `mass_deficit` is the integral of `density * (1 - e^(low - loss))`, which the split must preserve.
         let (mut mass, mut mass_deficit) = (0.0, 0.0);
         for (node, weight) in QUADRATURE_NODES {
             let x = start + width * node;
@@ -199,7 +201,8 @@ impl Mixture {
     }
 }
 
-/// Weights of the binomial distribution, by its recurrence; sampling rate 1 is one atom.
+/// Returns the pairs `(i, w_i)` of the binomial distribution, computed by recurrence. At sampling rate 1, all weight is
+/// on `i = group`.
 fn binomial_weights(q: f64, group: u16) -> Vec<(f64, f64)> {
     if q >= 1.0 {
         return vec![(f64::from(group), 1.0)];

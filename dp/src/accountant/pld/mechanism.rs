@@ -3,7 +3,7 @@
 use crate::accountant::{MAX_NOISE_MULTIPLIER, MIN_NOISE_MULTIPLIER};
 use crate::error::{DpError, check_range};
 
-/// Maximum number of records in a group.
+/// Maximum number of privacy units in a `SampledGroup`.
 const MAX_GROUP: u16 = 1024;
 /// Maximum sigma of a discrete Gaussian, whose atoms are enumerated. Above it, the continuous Gaussian gives the same
 /// result.
@@ -43,7 +43,7 @@ pub enum LossMechanism {
     },
     /// Laplace noise.
     Laplace {
-        /// Scale over sensitivity.
+        /// The scale of the noise divided by the sensitivity.
         scale: f64,
     },
     /// Discrete Laplace noise on one integer: `Pr[x] ~ exp(-a |x|)`.
@@ -55,7 +55,7 @@ pub enum LossMechanism {
     },
 }
 
-/// Which of two neighbouring data sets produced the output.
+/// Which of two neighbouring datasets produced the output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Direction {
     /// The dataset with the unit. The loss is measured against the dataset without it.

@@ -1,14 +1,14 @@
 //! Privacy-loss distributions: additive privacy costs (prices) for privacy budgets (accounts) with adaptively chosen
 //! jobs, and a numerical ESTIMATE of epsilon that accompanies the Renyi bound.
 //!
-//! The loss of one release is put on a grid so that the result dominates it: every rounding goes towards
-//! more loss. `filter` derives the prices for an account, with proofs; these may be charged.
+//! The loss of one release is put on a grid so that the result dominates it: every rounding goes towards more loss.
+//! `filter` derives the prices for an account, with proofs, so these prices may be charged to a privacy budget.
 //!
-//! For the estimate releases are composed by fast Fourier transform, and epsilon is read off the composed
-//! distribution. Discretisation, truncation and aliasing all push the result upwards; what makes it an
-//! estimate and not a bound is that floating-point errors of the transform are small but not proven, and that
-//! a distributed discrete Gaussian is accounted as its continuous analogue. It must never be charged: it holds
-//! for releases that were all fixed before the first, and is not a privacy filter for adaptively chosen releases.
+//! For the estimate, releases are composed by fast Fourier transform, and epsilon is read off the composed
+//! distribution. Discretisation, truncation and aliasing all push the result upwards; what makes it an estimate and not
+//! a bound is that floating-point errors of the transform are small but not proven, and that a distributed discrete
+//! Gaussian is accounted as its continuous analogue. The estimate must never be charged: it holds for releases that
+//! were all fixed before the first, and is not a privacy filter for adaptively chosen releases.
 //!
 //! This module is independent of clip norms, scales, cohorts and nodes.
 
@@ -52,8 +52,8 @@ pub fn pld_epsilon(uses: &[(LossMechanism, u32)], delta: f64) -> Result<f64, DpE
     Ok(removal_epsilon.max(compose::epsilon(&uses, Direction::Add, delta)?))
 }
 
-/// Drops unused mechanisms and composes the plain Gaussians in closed form: their noise
-/// multipliers add like `1/z^2`.
+/// Drops unused mechanisms and composes the plain Gaussians in closed form: the precision `1/z^2` of the result is the
+/// sum of theirs, where `z` is the noise multiplier.
 fn merge_gaussians(uses: &[(LossMechanism, u32)]) -> Vec<(LossMechanism, u32)> {
     let (mut precision, mut merged) = (0.0, Vec::new());
     for (mechanism, count) in uses.iter().filter(|(_, count)| *count > 0) {

@@ -13,7 +13,7 @@ fn group(sampling_rate: f64, noise_multiplier: f64, group: u16) -> LossMechanism
     SampledGroup { sampling_rate, noise_multiplier, group }
 }
 
-/// (mechanism, uses, delta, epsilon) from dp-accounting 0.6.
+/// Returns rows of (mechanism, number of releases, delta, epsilon) from the Python library dp-accounting 0.6.
 fn oracle() -> Vec<(LossMechanism, u32, f64, f64)> {
     vec![
         (Gaussian { noise_multiplier: 1.0 }, 1, 1e-5, 4.3771781),

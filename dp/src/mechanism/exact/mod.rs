@@ -1,13 +1,14 @@
 //! Exact integer encoding: sums of integers, for counts and for values that are rounded one by one.
 //!
-//! A unit contributes integers. A count adds `steps`, and a value within [-1, 1] is rounded individually to one of
-//! the two multiples of `1 / steps` around it. No sum is rounded and none is a floating-point number, so the
-//! sensitivity has neither the wide encoding's `sqrt(d)` nor a bound on summation: it is `D = steps * clip_norm`, where
+//! A privacy unit contributes integers, scaled by `steps`, the number of grid steps between 0 and 1. A count adds
+//! `steps`, and a value within [-1, 1] is rounded individually to one of the two multiples of `1 / steps` around it. No
+//! sum is rounded and none is a floating-point number, so the sensitivity has neither the wide encoding's `sqrt(d)`
+//! term for rounding d coordinates nor a term for floating-point error: it is `D = steps * clip_norm`, where
 //! `clip_norm` bounds the L2 norm of what one unit adds if a count adds 1.
 //!
 //! # Why it is private
 //!
-//! Let one data set have a unit that the other lacks, and let an adversary see the randomness of every rounding in
+//! Let one dataset have a unit that the other lacks, and let an adversary see the randomness of every rounding in
 //! addition to the noisy sum; an adversary that does not see it learns less. Each value is rounded with its own
 //! randomness, whose distribution is the same in both cases. Given that randomness the two sums differ by exactly what
 //! the one unit adds: integers of L2 norm at most D, because [`Grid::round`] never leaves `[-steps, steps]`, whatever
@@ -73,7 +74,7 @@ impl Release {
         self.parameters.exact.then_some(Grid(self.scale as u64))
     }
 
-    /// Clamps a node's sums of whole numbers, shape `[d]`. Its noise share comes next.
+    /// Clamps a node's sums of whole numbers, shape `[d]`. The node's noise share must be added afterwards.
     pub fn clamp_sums(&self, sums: &mut [i64]) {
         sums.iter_mut().for_each(|sum| *sum = (*sum).clamp(-self.clamp, self.clamp));
     }

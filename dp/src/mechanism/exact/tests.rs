@@ -38,10 +38,10 @@ fn derive_with(change: impl Fn(&mut ReleaseParameters)) -> Result<Release, DpErr
 #[test]
 fn exact_sensitivity_has_no_rounding_term() {
     let release = derive_with(|_| {}).unwrap();
-    assert_eq!(release.scale, 4096.0, "2^31 over 500,000 declared rows is 4294");
+    assert_eq!(release.scale, 4096.0, "expected the power of two below 2^31 / 500,000 rows");
     let norm = release.scale * 2.0_f64.sqrt();
     assert!(release.sensitivity >= norm && release.sensitivity < norm * (1.0 + 1e-12));
-    // The design target: a count released together with a mean is accurate to plus or minus 72.
+    // The design target: a count released together with a mean is accurate to plus or minus 72, with 95 % confidence.
     let sum_noise_sigma = release.sigma_local * 10.0_f64.sqrt() / release.scale;
     assert!((1.96 * sum_noise_sigma - 71.6).abs() < 0.2, "{sum_noise_sigma}");
     let z = release.noise_multiplier_with(6).unwrap();

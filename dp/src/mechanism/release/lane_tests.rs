@@ -64,7 +64,8 @@ fn a_node_may_fill_the_lanes_of_its_own_coordinates() {
     assert_eq!(exclusive.rdp().unwrap(), shared.rdp().unwrap());
 }
 
-/// A coarser scale fits every node's declared magnitude at the same privacy cost.
+/// With a coarser scale, every node's coordinates can reach the magnitude `room` without clamping, at the same privacy
+/// cost.
 #[test]
 fn values_within_the_requested_room_are_not_clamped() {
     let release = |cohort: u16, apart, room| {
@@ -146,15 +147,15 @@ proptest! {
         cohort in 3..2000_u16, log_dimension in 0..24_u32, log_units in 0..26_u32,
         log_z in -2.0..1.0_f64,
     ) {
-        let made = release(cohort, 1 << log_dimension, log_units, 10.0_f64.powf(log_z));
-        prop_assume!(made.is_ok());
-        let made = made.unwrap();
-        let extreme = f64::from(cohort) * made.clamp as f64 + made.noise_tail;
-        let half = 2.0_f64.powi(i32::from(made.lane_bits) - 1);
-        prop_assert!((8..=32).contains(&made.lane_bits));
-        prop_assert!(extreme < half, "{extreme} in {} bits", made.lane_bits);
-        let needs_every_bit = extreme * (1.0 + 1e-12) >= half / 2.0;
-        prop_assert!(made.lane_bits == 8 || needs_every_bit, "{extreme} in {} bits", made.lane_bits);
+        let derived = release(cohort, 1 << log_dimension, log_units, 10.0_f64.powf(log_z));
+        prop_assume!(derived.is_ok());
+        let derived = derived.unwrap();
+        let max_sum = f64::from(cohort) * derived.clamp as f64 + derived.noise_tail;
+        let half = 2.0_f64.powi(i32::from(derived.lane_bits) - 1);
+        prop_assert!((8..=32).contains(&derived.lane_bits));
+        prop_assert!(max_sum < half, "{max_sum} in {} bits", derived.lane_bits);
+        let needs_every_bit = max_sum * (1.0 + 1e-12) >= half / 2.0;
+        prop_assert!(derived.lane_bits == 8 || needs_every_bit, "{max_sum} in {} bits", derived.lane_bits);
     }
 
     #[test]

@@ -3,7 +3,9 @@
 //!
 //! In the formulas, C is the clip norm, d the dimension, n the cohort size, z the noise multiplier, S a node's sum, and
 //! r the ratio of the adaptive clipping count's sensitivity to the gradient's. A lane is one element of the securely
-//! aggregated vector, and the clamp bounds a node's quantised coordinates. Wide encoding is the default quantisation.
+//! aggregated vector, and the clamp bounds a node's quantised coordinates. Wide encoding is the default quantisation. A
+//! value is in real units before it is multiplied by the scale s, and in integer units afterwards. Any other "unit" is
+//! a privacy unit.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +19,8 @@ use crate::error::DpError;
 use crate::noise::DiscreteGaussian;
 use crate::rotation::Rotation;
 
-/// Minimum noise share, at which a sum of discrete Gaussians is practically a single discrete Gaussian.
+/// Minimum sigma of a node's noise share. From this value upwards, a sum of discrete Gaussians is practically a single
+/// discrete Gaussian.
 pub(super) const MIN_SIGMA_LOCAL: f64 = 3.0;
 
 /// Relative error allowance for a few correctly rounded operations.
@@ -26,8 +29,8 @@ pub(super) const SLACK: f64 = 8.0 * f64::EPSILON;
 /// Relative headroom for f64 error in a node's own sum. It exceeds any job's `float_error`.
 const ROOM_ROUNDING: f64 = 1.0 / 1024.0;
 
-/// Variance of the noise that rounding a continuous Gaussian to integers may take: see
-/// [`Release::continuous`].
+/// The part of the noise variance that is attributed to rounding a continuous Gaussian to integers, and is not counted
+/// towards privacy: see [`Release::continuous`].
 const DISCRETISATION_VARIANCE: f64 = 4.0;
 
 /// A release and everything that follows from its [`ReleaseParameters`]. Only `+ - * /` and square
@@ -46,8 +49,8 @@ pub struct Release {
     /// the clip norm and -1/2 otherwise. Absent without adaptive clipping.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count_scale: Option<f64>,
-    /// L2 sensitivity in integer units: `D = s C (1 + eta) + sqrt(d)`; with a count `M + sqrt(d)`,
-    /// `M = sqrt((s C (1 + eta))^2 + (s_b / 2)^2)`. In compact encoding the smaller of that and
+    /// L2 sensitivity in integer units: `D = s C (1 + eta) + sqrt(d)`; with adaptive clipping it is `M + sqrt(d)`,
+    /// where `M = sqrt((s C (1 + eta))^2 + (s_b / 2)^2)`. In compact encoding it is the smaller of that and
     /// `sqrt(M'^2 + d/4 + sqrt(2 ln 10^15) (M' + sqrt(d)/2))`, `M' = M + sqrt(d) 2^-16`, which holds except with
     /// probability 10^-15 per release. In exact encoding `D = s C`. Here eta is the relative floating-point error of a
     /// node's sum.
@@ -64,9 +67,8 @@ pub struct Release {
     /// Bound of the sum's noise in every coordinate, exceeded with probability at most 1e-6 per
     /// release, when all n nodes survive. In integer units.
     pub noise_tail: f64,
-    /// Bits b of a lane of secure aggregation: the smallest in 8..=32 with
-    /// `n L + noise_tail < 2^(b-1)`, so that the sum is recovered exactly from its value modulo 2^b unless the noise
-    /// exceeds its tail.
+    /// Bits b of a lane of secure aggregation: the smallest in 8..=32 with `n L + noise_tail < 2^(b-1)`, so that the
+    /// sum is recovered exactly from its value modulo 2^b unless the noise exceeds `noise_tail`.
     pub lane_bits: u8,
 }
 
@@ -78,17 +80,17 @@ impl Release {
     ///
     /// The clamp is the smaller of what a batch can reach at most (`s C (1 + eta) max_units_per_node`) and of the
     /// largest L with `n L + kappa sigma_local sqrt(n) < 2^31`, `kappa = sqrt(2 ln(2d / 1e-6))`. In the first case
-    /// nothing is ever clamped; in the second it takes `L / (s C)` units that point along one coordinate. A clamp below
-    /// both would trade accuracy for bandwidth, by an amount that depends on the data; so lanes are narrow exactly
-    /// where `max_units_per_node` is a node's true maximum, and 32 bits wide where it is a generous cap. In compact
-    /// encoding the most that a batch can reach is taken to be `kappa s C (1 + eta) m / sqrt(block)`, m the most units
-    /// that sampling at the rate q draws: this bounds a coordinate of the rotated sum except with probability 1e-6. If
-    /// each coordinate belongs to a single node, L replaces `n L`.
+    /// nothing is ever clamped; in the second, a value is clamped only if the contributions of `L / (s C)` privacy
+    /// units point along one coordinate. A clamp below both would trade accuracy for bandwidth, by an amount that
+    /// depends on the data; so lanes are narrow exactly where `max_units_per_node` is a node's true maximum, and 32
+    /// bits wide where it is a generous cap. In compact encoding the most that a batch can reach is taken to be
+    /// `kappa s C (1 + eta) m / sqrt(block)`, where `block` is the rotation's block size and m bounds the size of a
+    /// Poisson sample. This bounds a coordinate of the rotated sum except with probability 1e-6. If each coordinate
+    /// belongs to a single node, L replaces `n L`.
     ///
-    /// Privacy depends on neither clamp nor lane width, and the accountant reads neither. The clamp is
-    /// 1-Lipschitz and comes before the noise, so the sensitivity holds with any; the reduction
-    /// modulo 2^b comes after the noise and is a function of the noisy sum. Wraparound only causes a wrong number
-    /// in a coordinate.
+    /// Privacy depends on neither clamp nor lane width, and the accountant reads neither. The clamp is 1-Lipschitz and
+    /// comes before the noise, so the sensitivity holds with any clamp; the reduction modulo 2^b comes after the noise
+    /// and is a function of the noisy sum. Wraparound only causes a wrong number in a coordinate.
     ///
     /// # Errors
     /// If a parameter is outside its domain, if no honest noise is left (h < 1), or if noise and
@@ -126,8 +128,8 @@ impl Release {
         let (root_d, n) = ((p.dimension as f64).sqrt(), f64::from(p.cohort));
         let scale = resolution * root_d / p.clip_norm;
         let one_unit = scale * p.clip_norm * (1.0 + eta) * (1.0 + SLACK);
-        // Rounding adds less than one unit per coordinate. The product scale * S is itself rounded,
-        // by at most 2^-22 below the clamp's limit of 2^31, on both of two neighbouring sums.
+        // Rounding adds less than one integer unit per coordinate. The product scale * S is itself rounded, by at most
+        // 2^-22 below the clamp's limit of 2^31, on both of two neighbouring sums.
         let rounding = root_d * (1.0 + 2.0_f64.powi(-20));
         let count_scale = match p.count_share()? {
             share if share > 0.0 => Some(2.0 * share * scale * p.clip_norm),
@@ -220,13 +222,13 @@ impl Release {
     /// `honest` noise shares that the adversary does not know. Privacy-loss bounds for that mechanism therefore hold
     /// for the release.
     ///
-    /// Let x be Gaussian around an integer with variance `v - r`, and y an integer with probability
-    /// proportional to `exp(-(y-x)^2 / 2r)`. Its normalisation is constant in x up to a factor in `1 +- e`,
-    /// `e = 2 sum_n exp(-2 pi^2 n^2 r)` (Poisson summation), so y is the discrete Gaussian of variance v around the
-    /// same integer up to `(1+e)/(1-e)` in every probability (Peikert, "An efficient and parallel Gaussian
-    /// sampler for lattices", 2010, theorem 3.1). With r = 4 that is 1 + 1e-33. Together with
-    /// [`discrete_sum_tau`] for the shares, whose sigma is at least 3, a vector of 2^40 coordinates is off by less
-    /// than 1e-20, which the rounding of prices covers.
+    /// Here v is the variance of the honest noise, and r is `DISCRETISATION_VARIANCE`. Let x be Gaussian around an
+    /// integer with variance `v - r`, and y an integer with probability proportional to `exp(-(y-x)^2 / 2r)`. Its
+    /// normalisation is constant in x up to a factor in `1 +- e`, `e = 2 sum_n exp(-2 pi^2 n^2 r)` (Poisson summation),
+    /// so y is the discrete Gaussian of variance v around the same integer up to `(1+e)/(1-e)` in every probability
+    /// (Peikert, "An efficient and parallel Gaussian sampler for lattices", 2010, theorem 3.1). With r = 4 that is 1 +
+    /// 1e-33. Together with [`discrete_sum_tau`] for the shares, whose sigma is at least 3, a vector of 2^40
+    /// coordinates is off by less than 1e-20, which the rounding margin of the privacy costs (`Price`) covers.
     ///
     /// # Errors
     /// If `honest` is 0, or the fields were changed to invalid values.
@@ -301,7 +303,7 @@ fn max_coordinate(p: &ReleaseParameters, one_unit: f64, count_scale: Option<f64>
     (one_unit * spread.min(1.0)).max(count) * sampled + 1.0
 }
 
-/// The smallest clamp that is of use: sixteen root-mean-square coordinates of one unit.
+/// Returns the smallest useful clamp: sixteen times the root-mean-square coordinate of one clipped contribution.
 fn min_clamp(p: &ReleaseParameters, resolution: f64) -> f64 {
     p.compact.map_or(MIN_CLAMP as f64, |_| (16.0 * resolution).ceil())
 }

@@ -1,4 +1,4 @@
-//! Tests of the derivation: formulas, refusals, and the sensitivity against real neighbouring sums.
+//! Tests of `Release::derive`: formulas, invalid parameters, and the sensitivity against real neighbouring sums.
 
 use proptest::prelude::*;
 use rand_core::RngCore;
@@ -152,9 +152,9 @@ fn the_discrete_correction_is_charged_for_more_than_one_share() {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
-    /// Neighbouring batches (one more unit, of any size) through clipping, summation, clamp and
-    /// rounding, with the same and with unrelated rounding randomness: with the same randomness the
-    /// integer vectors differ by at most D; with unrelated randomness by at most D + sqrt(d).
+    /// Clips, sums, clamps and rounds two batches that differ by one contribution of any norm. With the same rounding
+    /// randomness, the integer vectors differ by at most the sensitivity D. With independent randomness, they differ by
+    /// at most D + sqrt(d).
     #[test]
     fn realised_sensitivity(
         seed: [u8; 32], d in 1..60_usize, units in 0..40_usize,
@@ -201,9 +201,9 @@ fn adaptive_clipping_count_shares_the_sensitivity() {
         let p = ReleaseParameters { count_noise: Some(sigma_b), ..parameters() };
         let release = Release::derive(&p).unwrap();
         let s_b = release.count_scale.unwrap();
-        let sum = release.sigma_local * f64::from(release.honest_survivors).sqrt();
-        assert!(sum / s_b >= sigma_b * 0.999, "{} {sigma_b}", sum / s_b);
-        assert!(sum / s_b <= sigma_b * 1.02);
+        let sum_sigma = release.sigma_local * f64::from(release.honest_survivors).sqrt();
+        assert!(sum_sigma / s_b >= sigma_b * 0.999, "{} {sigma_b}", sum_sigma / s_b);
+        assert!(sum_sigma / s_b <= sigma_b * 1.02);
         // z_delta = (z^-2 - (2 sigma_b)^-2)^-1/2 of Andrew et al.: the gradient's own multiplier.
         let gradient_multiplier = (z.powi(-2) - (2.0 * sigma_b).powi(-2)).powf(-0.5);
         let ratio = release.sensitivity / plain.sensitivity;
@@ -229,7 +229,8 @@ fn adaptive_clipping_count_shares_the_sensitivity() {
     }
 }
 
-/// Compact encoding: fewer bits at little more noise, and the documented formula.
+/// Compact encoding needs fewer bits and slightly more noise. Its sensitivity follows the formula in the documentation
+/// of `Release::sensitivity`.
 #[test]
 fn compact_encoding_trades_bytes_for_noise() {
     let wide = ReleaseParameters {

@@ -16,8 +16,8 @@ use crate::accountant::functions::{exp, exp_m1, ln, ln_1p, power_of_two_below};
 pub(super) struct GridResolution {
     /// Maximum number of grid points for one release. For any job, no distribution grows beyond twice this number.
     points: f64,
-    /// A sufficiently fine grid spacing, in standard deviations. It adds a sixth of its square to the variance per
-    /// release.
+    /// A sufficiently fine grid spacing, in standard deviations. Discretisation adds a sixth of the squared spacing to
+    /// the variance of each release's loss.
     step: f64,
 }
 

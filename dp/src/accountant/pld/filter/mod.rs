@@ -8,18 +8,19 @@
 //! `F_a * F_b = F_(a+b)`, where `(J * V)(e)` is the mean of `V(e - L)` over the loss L of J (and 1 where L is
 //! infinite). If, for every output of J, the subsequent mechanism is bounded by V, then their composition is bounded by
 //! `J * V`. The argument uses nothing else. For Gaussian noise alone it is the filter of Smith and Thakurta, "Fully
-//! adaptive composition for Gaussian differential privacy" (2022). The rare parts cover the tails of jobs with few
-//! rounds at small sampling rates, which no cheap Gaussian curve covers.
+//! adaptive composition for Gaussian differential privacy" (2022). The jumps and infinite losses cover the tails of
+//! jobs with few rounds at small sampling rates, which Gaussian noise alone would cover only at a much larger `mu^2`.
 //!
 //! **Invariant.** An account with remaining budget b and no open job guarantees `F_b`. Every permitted action must
 //! preserve this guarantee, so it holds from the first job to the last: all releases together are (epsilon,
 //! delta)-private if `F_S(epsilon) <= delta` for the total budget S.
 //!
-//! **A job** of M steps is priced by backward induction. With m steps remaining, it may stop and be refunded `m c`, or
-//! take one more step J: `W_m = max(F_(m c), J * W_(m-1))`, where `W_0` is the curve of releasing nothing. If
-//! `W_M <= F_(f + M c)`, the job may start by reserving that amount, pay f with its first step and c with every step,
-//! and stop at any time. Meanwhile the account guarantees `W_m * F_b`, with the product of all W if several jobs run. A
-//! step may comprise several releases. A job that stops within a step has paid for the whole step and released less.
+//! **A job** of M steps is priced by backward induction. Its price is a one-time charge f (`Price::first`) and a charge
+//! c per step (`Price::each`). With m steps remaining, it may stop and be refunded `m c`, or take one more step J:
+//! `W_m = max(F_(m c), J * W_(m-1))`, where `W_0` is the curve of releasing nothing. If `W_M <= F_(f + M c)`, the job
+//! may start by reserving that amount, pay f with its first step and c with every step, and stop at any time. Meanwhile
+//! the account guarantees `W_m * F_b`, with the product of all W if several jobs run. A step may comprise several
+//! releases. A job that stops within a step has paid for the whole step and released less.
 //!
 //! **The amount paid is itself a bound**, since f is chosen so that `W_m <= F_(f + m c)` holds for every m: a job
 //! limited to m steps from the start would have fitted into an account of the amount that it paid. Amounts may
@@ -35,9 +36,10 @@
 //!
 //! The inequalities hold for every epsilon and against the neighbours with and without the unit. Both directions are
 //! computed for epsilon from 0 upwards: F is the same against either neighbour, and `H(-e) = 1 - exp(-e) (1 - H'(e))`,
-//! with the other neighbour's H', gives the rest. A release on a Poisson sample is dominated by a scalar release at the
-//! sensitivity, even if it was chosen adaptively (Zhu, Dong, Wang, "Optimal accounting of differential privacy via
-//! characteristic function", 2022, theorems 10 and 11).
+//! where H and H' are the hockey-stick divergences of the two directions, gives the values for negative epsilon. A
+//! release on a Poisson sample is dominated by a scalar release at the sensitivity, even if it was chosen adaptively
+//! (Zhu, Dong, Wang, "Optimal accounting of differential privacy via characteristic function", 2022, theorems 10 and
+//! 11).
 
 mod convolution;
 mod normal;
@@ -258,7 +260,7 @@ impl Price {
     }
 }
 
-/// Returns the largest amount that fits, rounded downwards, or `None` if it is negligible.
+/// Returns the largest amount for which `fits` is true, rounded downwards, or `None` if it is negligible.
 fn largest_fitting(fits: impl Fn(f64) -> bool) -> Option<f64> {
     let (mut low, mut high) = (0.0, 1.0);
     while fits(high) {

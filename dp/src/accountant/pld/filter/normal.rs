@@ -12,7 +12,7 @@ use crate::accountant::functions::{exp, exp_m1, ln};
 /// 40-digit arithmetic, the error is below 2e-13 wherever that tail is above 1e-290.
 const RELATIVE_ERROR: f64 = 1e-12;
 
-/// Distance h of the points of the trapezoidal rule.
+/// The spacing h of the points of the trapezoidal rule in `scaled_tail`.
 const SPACING: f64 = 0.5;
 
 /// `t^2` and `e^-(t^2)` at the points `t = h (k + 1/2)`; the next weight is below 1e-20.
@@ -41,7 +41,7 @@ pub(super) struct Bounds {
 
 /// Bounds the hockey-stick divergence of a Gaussian mechanism, `G(e) = Q(e/mu - mu/2) - exp(e) Q(e/mu + mu/2)` with Q
 /// the upper tail of the normal distribution (Balle and Wang, "Improving the Gaussian mechanism for differential
-/// privacy", 2018, theorem 8); that of releasing nothing for `mu` = 0.
+/// privacy", 2018, theorem 8). For `mu` = 0, this is the divergence of releasing nothing.
 pub(super) fn hockey_stick(mu: f64, epsilon: f64) -> Bounds {
     Tails::new(mu, epsilon).difference()
 }
@@ -66,7 +66,7 @@ impl Tails {
         let (near, far) = (epsilon / mu - mu / 2.0, epsilon / mu + mu / 2.0);
         let density = exp(-near * near / 2.0);
         let outer_tail = density * scaled_tail(near.abs());
-        // exp(e) times the density at `far` is the density at `near`: so nothing overflows.
+        // exp(e) times the density at `far` is the density at `near`. Using the latter avoids overflow.
         let second_tail =
             if far >= 0.0 { density * scaled_tail(far) } else { exp(epsilon) * normal_tail(far) };
         Self {
@@ -99,13 +99,13 @@ impl Tails {
 pub(super) struct PrivacyProfile {
     mu: f64,
     decay: f64,
-    /// `d (d+1) s / 2`.
+    /// The logarithm of the Gaussian loss's moment generating function at d: `d (d+1) s / 2`.
     growth: f64,
     /// Probability of at least one jump.
     jump_probability: f64,
-    /// A bound on the probability of several jumps, and the logarithm of the ratio of the Chernoff bound at e = 0 to
-    /// that bound.
+    /// An upper bound on the probability of several jumps.
     multi_jump_probability: f64,
+    /// The logarithm of the ratio of the Chernoff bound at e = 0 to `multi_jump_probability`.
     chernoff: f64,
     /// Probability of an infinite loss, which is the limit of the curve for large e.
     pub infinite_mass: f64,
@@ -174,9 +174,8 @@ fn normal_tail(x: f64) -> f64 {
     if x < 0.0 { 1.0 - outer_tail } else { outer_tail }
 }
 
-/// `exp(x^2/2) Q(x)` for `x >= 0`, by the trapezoidal rule between the points, whose relative error is
-/// below `2 exp(-(pi/h)^2)` = 2e-17 (Hunter and Regan, "A note on the evaluation of the complementary
-/// error function", 1972).
+/// `exp(x^2/2) Q(x)` for `x >= 0`, by the trapezoidal rule at `POINTS`. The relative error is below `2 exp(-(pi/h)^2)`
+/// = 2e-17 (Hunter and Regan, "A note on the evaluation of the complementary error function", 1972).
 fn scaled_tail(x: f64) -> f64 {
     let a = x * FRAC_1_SQRT_2;
     let square = a * a;
@@ -193,7 +192,7 @@ fn scaled_tail(x: f64) -> f64 {
 mod tests {
     use super::*;
 
-    /// Q(x) from 40-digit arithmetic.
+    /// Pairs of `(x, Q(x))` from 40-digit arithmetic.
     const TAILS: [(f64, f64); 11] = [
         (0.0, 0.5),
         (0.5, 0.3085375387259869),
@@ -259,7 +258,7 @@ mod tests {
     fn composed_profiles_equal_the_profile_of_the_sum() {
         let (first, second) = (0.3, 0.8);
         let (rate, d) = (LIMIT.leak * first, LIMIT.decay);
-        let failed = PrivacyProfile::new(&LIMIT, first).infinite_mass;
+        let infinite_mass = PrivacyProfile::new(&LIMIT, first).infinite_mass;
         let [low, high] = [|b: Bounds| b.low, |b: Bounds| b.high];
         for epsilon in [0.0, 0.7, 2.5] {
             // Compose with the first amount's Gaussian noise and zero or one jump. The tolerance covers several jumps.
@@ -273,7 +272,7 @@ mod tests {
                     (z(-3_f64.sqrt()) + 4.0 * z(0.0) + z(3_f64.sqrt())) / 6.0
                 });
                 let losses = (-rate).exp() * (no_jump + rate * one_jump);
-                failed + (1.0 - failed) * losses
+                infinite_mass + (1.0 - infinite_mass) * losses
             };
             let profile_of_sum = PrivacyProfile::new(&LIMIT, first + second).at(epsilon);
             assert!(

@@ -1,9 +1,9 @@
 //! An upper bound on the epsilon of a whole job, whose releases are all planned in advance.
 //!
-//! The plan fixes each release's noise and sampling rate, although the function released may depend on earlier results.
-//! The composition of the scalar releases that dominate each of them then dominates the job (Zhu, Dong, Wang, "Optimal
-//! accounting of differential privacy via characteristic function", 2022, theorem 10). The bound does not cover later
-//! jobs. That requires a [price](super::Price), which is slightly higher.
+//! The plan fixes each release's noise and sampling rate, although the released function of the data may depend on
+//! earlier results. The composition of the scalar releases that dominate each of them then dominates the job (Zhu,
+//! Dong, Wang, "Optimal accounting of differential privacy via characteristic function", 2022, theorem 10). The bound
+//! does not cover later jobs. That requires a [price](super::Price), which is slightly higher.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};

@@ -26,8 +26,8 @@ const RELATIVE_SPACING: f64 = 0.04;
 const MAX_GRID_POINTS: f64 = 640.0;
 /// Relative width at which the search for a price stops. The upper end is returned.
 const PRECISION: f64 = 2e-3;
-/// Bounds on a price, as multiples of the account's limit. All prices below the first are equal, and none is computed
-/// above the second.
+/// Bounds on a price, as multiples of the account's limit. Smaller prices are raised to about the minimum, and releases
+/// that cost more than the maximum are unaffordable.
 const MIN_PRICE_SHARE: f64 = 1e-6;
 const MAX_PRICE_SHARE: f64 = 4.0;
 /// Relative error of sums over a loss distribution, per release.
@@ -36,7 +36,8 @@ const ROUNDING: f64 = 1e-11;
 const DIRECTIONS: [Direction; 2] = [Direction::Remove, Direction::Add];
 
 /// Computes `W_m = max(F_(m each), step * W_(m-1))` from zero steps up to all steps, and the least `first` with
-/// `W_m <= F_(first + m each)` for every m. Returns `None` if the releases are unaffordable.
+/// `W_m <= F_(first + m each)` for every m. Here `step *` is composition with the loss of one payment step. Returns
+/// `None` if the releases are unaffordable.
 pub(super) fn compute_price(
     limit: &GaussianLimit,
     noise: &SampledNoise,
@@ -150,7 +151,8 @@ fn find_smallest(
     Some(low + increment)
 }
 
-/// Estimates the cost of `times` blocks if all of them are released.
+/// Estimates the price of `times` payment steps for a job that does not stop early. `blocks` holds one step's loss in
+/// each of the two `DIRECTIONS`.
 fn estimate_price(limit: &GaussianLimit, blocks: &[LossGrid; 2], times: u32) -> Option<f64> {
     let points = blocks.each_ref().map(|block| {
         let pld = self_compose(block, times, PRICE_RESOLUTION);

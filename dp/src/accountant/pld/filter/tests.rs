@@ -26,7 +26,8 @@ fn composed_epsilon(releases: &[(SampledNoise, u32)], delta: f64) -> f64 {
 }
 
 /// (sampling rate, noise multiplier, releases, delta, epsilon, maximum ratio of the priced epsilon to it in an account
-/// of epsilon 4), epsilon from dp-accounting 0.6 (`from_gaussian_mechanism`, connected dots, interval 1e-4, composed).
+/// of epsilon 4), epsilon from dp-accounting 0.6 (`from_gaussian_mechanism`, with connect-the-dots discretisation at an
+/// interval of 1e-4, composed over the releases).
 const ORACLE: [(f64, f64, u32, f64, f64, f64); 10] = [
     (1.0, 10.0, 1, 1e-6, 0.396857, 1.03),
     (0.1, 4.0, 200, 1e-6, 1.624252, 1.015),
@@ -56,6 +57,7 @@ fn price_is_a_tight_upper_bound_on_the_exact_epsilon() {
 fn payment_covers_the_releases_of_a_job_that_stops_early() {
     let delta = 1e-6;
     let limit = GaussianLimit::new(4.0, delta).unwrap();
+    // Each job is (sampling rate, noise multiplier, planned releases).
     let jobs = [(0.1, 3.0, 200), (0.3, 5.0, 7), (0.01, 1.0, 600), (0.045, 0.79, 6)];
     for (rate, z, releases) in jobs {
         let (noise, mut last) = (noise(rate, z), 0.0);
@@ -193,11 +195,12 @@ fn extreme_parameters_are_priced_and_invalid_ones_rejected() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(8))]
 
-    /// Jobs of several kinds, some of which end early.
+    /// Each job is (index into `kinds`, releases made). All jobs plan 60 releases, so most of them end early.
     #[test]
     fn sums_of_prices_cover_the_composition_of_everything(
         jobs in prop::collection::vec((0..5_usize, 1..=60_u32), 1..6),
     ) {
+        // Each kind is (sampling rate, noise multiplier).
         let kinds = [(0.1, 3.0), (0.02, 1.0), (1.0, 20.0), (0.3, 6.0), (0.005, 0.8)];
         let delta = 1e-6;
         let limit = GaussianLimit::new(6.0, delta).unwrap();

@@ -7,7 +7,7 @@ use super::super::grid::LossGrid;
 use super::normal::Bounds;
 use crate::accountant::functions::{exp, exp_m1};
 
-/// Equidistant epsilons.
+/// A grid of the equidistant epsilons `(first + i) * step`, for `i` below `points`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Window {
     step: f64,
@@ -34,9 +34,10 @@ impl Window {
         (Self { first: -1, points: self.points - start, ..self }, start)
     }
 
-    /// Bounds the curve before a release with loss distribution `pld`, given that `values` bounds everything after it:
-    /// the mean of `H(e - loss)`. The result is an upper bound, because the chord from `x = 0` to the lowest point lies
-    /// above the curve, and the curve does not increase beyond the highest point.
+    /// Bounds the curve of a release with loss distribution `pld` composed with later releases, whose curve H is
+    /// bounded by `values`. The composed curve is the mean of `H(e - loss)`. The result is an upper bound, because the
+    /// chord from `x = 0` to the lowest point lies above the curve, and the curve does not increase beyond the highest
+    /// point.
     pub fn prepend_release(self, pld: &LossGrid, values: &[f64]) -> Vec<f64> {
         let length = pld.mass.len() as i64;
         let below = (pld.first + length - 1).max(0);
