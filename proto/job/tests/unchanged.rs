@@ -1,6 +1,7 @@
 //! Snapshots of everything that the parties of a job must agree on: job hashes, round parameter hashes, planned
 //! releases and privacy costs. If a line changes, agencies with older software would disagree about that job, so put
-//! the change behind a new manifest version (`src/version/`) or undo it. "Questions" in names here are queries.
+//! the change behind a new manifest version (`src/version/`) or undo it. The names of snapshots and the labels inside
+//! them are fixed.
 //!
 //! `INSTA_UPDATE=always cargo test -p tributary-job --test unchanged` writes the lines for new sample jobs.
 
@@ -25,7 +26,7 @@ const QUERY_VERSIONS: [u32; 2] = [4, 5];
 /// The last version without custom networks, and the first with them.
 const CUSTOM_NETWORK_VERSIONS: [u32; 2] = [7, 8];
 
-/// The last version that clamped large counts, and the first with headroom.
+/// The last version that clamped large counts, and the first with enough headroom in its lanes to never clamp them.
 const HEADROOM_VERSIONS: [u32; 2] = [8, 9];
 
 /// The last version that added per-table query sensitivities, and the first that bounds them jointly.
@@ -95,13 +96,13 @@ fn jobs_in(folder: &Path, found: &mut BTreeMap<String, JobSpec>) {
             if table.get("model").and_then(|model| model.get("family")).is_some() {
                 let name = path.file_stem().unwrap().to_string_lossy().into_owned();
                 let duplicate = found.insert(name, with_released_noise(&text, &table));
-                assert!(duplicate.is_none(), "{}: two samples of one name", path.display());
+                assert!(duplicate.is_none(), "{}: duplicate sample name", path.display());
             }
         }
     }
 }
 
-/// JSON merge patch (RFC 7396): null takes a field away.
+/// Applies a JSON merge patch (RFC 7396), in which null removes a field.
 fn merged(mut target: Value, patch: &Value) -> Value {
     let Value::Object(changes) = patch else { return patch.clone() };
     if !target.is_object() {
@@ -117,14 +118,15 @@ fn merged(mut target: Value, patch: &Value) -> Value {
     target
 }
 
-/// Variants for the modes, encodings and training methods that no sample covers.
+/// Returns (snapshot label, job) for variants of `toy` with the privacy modes, encodings and training methods that no
+/// sample job covers.
 fn variants(toy: &JobSpec) -> Vec<(&'static str, JobSpec)> {
     let local = json!({ "epochs": 2, "batch_size": 8, "learning_rate": 0.25 });
     let scaffold = merged(local.clone(), &json!({ "scaffold": true }));
-    let exact = json!({ "mode": "none", "epsilon": null });
+    let non_private = json!({ "mode": "none", "epsilon": null });
     [
         ("noise given", json!({ "privacy": { "epsilon": null, "noise_multiplier": 1.5 } })),
-        ("no noise", json!({ "privacy": exact })),
+        ("no noise", json!({ "privacy": non_private })),
         ("local noise", json!({ "privacy": { "mode": "record-local" } })),
         ("central noise", json!({ "privacy": { "mode": "central" } })),
         (
@@ -148,12 +150,12 @@ fn variants(toy: &JobSpec) -> Vec<(&'static str, JobSpec)> {
         ("one evaluation", json!({ "evaluation": { "bins": 4 } })),
         (
             "scaffold",
-            json!({ "privacy": exact, "training": { "momentum": 0.0, "local": scaffold } }),
+            json!({ "privacy": non_private, "training": { "momentum": 0.0, "local": scaffold } }),
         ),
         (
             "own tensors",
             json!({
-                "privacy": exact,
+                "privacy": non_private,
                 "training": { "personal": ["layers.1"], "local": local },
                 "evaluation": {},
             }),
@@ -181,6 +183,7 @@ fn describe(out: &mut String, name: &str, spec: &JobSpec, records: u64, versions
         let (plan, state) = (job.plan(), job.initial_state().hash(&job.hash()));
         writeln!(out, "  job {}\n  first state {state}", job.hash()).unwrap();
         let newest = versions.last() == Some(&version);
+        // `rounds` is run-length encoded: (operation, number of consecutive rounds).
         let (mut rounds, mut seen) = (Vec::<(String, u32)>::new(), BTreeSet::new());
         for round in 0..plan.rounds {
             let operation = plan.operation(round).unwrap();
@@ -232,7 +235,7 @@ fn costs(out: &mut String, spec: &JobSpec, plan: &Plan) {
 }
 
 #[test]
-fn jobs_are_what_they_were() {
+fn training_job_hashes_and_plans_are_unchanged() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut samples = BTreeMap::new();
     for folder in ["benchmarks", "simulations"] {
@@ -253,7 +256,7 @@ fn jobs_are_what_they_were() {
 }
 
 #[test]
-fn questions_are_what_they_were() {
+fn query_hashes_and_plans_are_unchanged() {
     let rows = json!({
         "columns": {
             "delay": { "number": { "min": -30.0, "max": 180.0 } },
@@ -287,7 +290,7 @@ fn questions_are_what_they_were() {
 /// Covers the sensitivity of queries with mutually exclusive filters, and of person counts with fewer cells than rows
 /// per person.
 #[test]
-fn the_noise_of_questions_is_what_it_was() {
+fn query_noise_is_unchanged() {
     let port_filter = |port: &str| json!({ "in": { "column": "port", "values": [port] } });
     let rows = json!({
         "columns": { "port": { "text": { "values": ["EWR", "JFK", "LGA"] } } },
@@ -318,7 +321,7 @@ fn the_noise_of_questions_is_what_it_was() {
 
 /// Agencies' policies identify custom networks by hash, so the hashes must not change.
 #[test]
-fn networks_that_jobs_bring_are_what_they_were() {
+fn custom_network_hashes_and_plans_are_unchanged() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/family/graph/samples");
     let mut samples = BTreeMap::new();
     jobs_in(&folder, &mut samples);
@@ -333,7 +336,7 @@ fn networks_that_jobs_bring_are_what_they_were() {
 
 /// Covers headroom: counts that would be clamped before version 9.
 #[test]
-fn large_tables_of_many_agencies_are_what_they_were() {
+fn plans_for_many_agencies_with_large_tables_are_unchanged() {
     let text = include_str!("../../../simulations/scenarios/toy-job.toml");
     let toy = serde_json::to_value(JobSpec::from_toml(text).unwrap()).unwrap();
     let agencies: Vec<String> = (0..100).map(|i| format!("a{i}")).collect();
@@ -346,7 +349,7 @@ fn large_tables_of_many_agencies_are_what_they_were() {
 
 /// Noise calibration is identical on every processor, so this snapshot is portable.
 #[test]
-fn noise_for_a_target_epsilon_is_what_it_was() {
+fn noise_for_a_target_epsilon_is_unchanged() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut samples = BTreeMap::new();
     for folder in ["benchmarks", "simulations"] {
@@ -375,7 +378,7 @@ fn noise_for_a_target_epsilon_is_what_it_was() {
 }
 
 #[test]
-fn the_noise_of_jobs_that_hold_records_out_is_what_it_was() {
+fn noise_of_jobs_with_held_out_records_is_unchanged() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut samples = BTreeMap::new();
     jobs_in(&root.join("simulations"), &mut samples);
@@ -396,8 +399,8 @@ fn the_noise_of_jobs_that_hold_records_out_is_what_it_was() {
     insta::assert_snapshot!("parts", out);
 }
 
-/// Uses a job that was run with the first release (`dd5d274`). Its five agencies signed round contexts derived from
-/// these hashes, and charged their privacy budgets under them.
+/// Uses a job that was run with the first software release (commit `dd5d274`). Its five agencies signed round contexts
+/// derived from these hashes, and charged their privacy budgets under them.
 #[test]
 fn a_job_of_the_first_release_is_still_the_same_job() {
     let text = include_str!("released/manifest.json").trim_end();

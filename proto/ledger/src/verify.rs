@@ -15,7 +15,7 @@ pub enum LedgerError {
     /// A line is not an entry.
     #[error("signed log, line {line}: not an entry: {problem}")]
     Malformed {
-        /// The line.
+        /// The line number.
         line: u64,
         /// The parser's error message.
         problem: String,
@@ -23,19 +23,19 @@ pub enum LedgerError {
     /// An entry is missing, repeated or out of order.
     #[error("signed log, line {line}: does not follow the line before it")]
     Broken {
-        /// The line.
+        /// The line number.
         line: u64,
     },
     /// An entry was changed after it was written.
     #[error("signed log, line {line}: content does not match its hash")]
     Changed {
-        /// The line.
+        /// The line number.
         line: u64,
     },
     /// The signature is not the writer's.
     #[error("signed log, line {line}: signature is not by the expected key")]
     Signature {
-        /// The line.
+        /// The line number.
         line: u64,
     },
 }
@@ -97,6 +97,7 @@ mod tests {
     use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
     use proptest::prelude::*;
 
+    /// Returns the key pair, public key, lines and head of a log with `n` entries.
     fn signed_log(n: usize) -> (Ed25519KeyPair, [u8; 32], Vec<String>, Head) {
         let pair = Ed25519KeyPair::from_seed_unchecked(&[3; 32]).unwrap();
         let key: [u8; 32] = pair.public_key().as_ref().try_into().unwrap();

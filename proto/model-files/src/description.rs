@@ -116,7 +116,7 @@ impl ModelDescription {
     pub fn from_metadata(metadata: &BTreeMap<String, String>) -> Result<Self, DescriptionError> {
         let text = |key| metadata.get(key).ok_or_else(|| DescriptionError::new(key, "missing"));
         if text(KEY_FORMAT)? != FORMAT {
-            return Err(DescriptionError::new(KEY_FORMAT, format!("this software reads {FORMAT}")));
+            return Err(DescriptionError::new(KEY_FORMAT, format!("this software reads only {FORMAT}")));
         }
         let data =
             json::parse_data(text(KEY_DATA)?).map_err(|e| DescriptionError::new(KEY_DATA, e))?;
@@ -164,7 +164,7 @@ fn parse<T: serde::de::DeserializeOwned>(
 }
 
 fn parse_floats(value: &Value, field: &str) -> Result<Vec<f32>, DescriptionError> {
-    let error = || DescriptionError::new(KEY_NORMALISATION, format!("{field}: not finite floats"));
+    let error = || DescriptionError::new(KEY_NORMALISATION, format!("{field}: must be a list of finite numbers"));
     let list = value.get(field).and_then(Value::as_array).ok_or_else(error)?;
     list.iter()
         .map(|v| v.as_f64().map(|v| v as f32).filter(|v| v.is_finite()).ok_or_else(error))
@@ -177,7 +177,8 @@ pub(crate) mod tests {
     use tributary_job::family;
     use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
 
-    /// One numeric feature, a two-valued category, one hidden layer of two.
+    /// Describes a model with one numeric feature, one categorical feature with two values, and a hidden layer of two
+    /// units.
     pub(crate) fn example() -> ModelDescription {
         let data = DataSpec::new(
             LabelSpec::binary("y", "1", "0"),

@@ -42,9 +42,9 @@ pub enum ExportError {
     /// The parameter vector's length differs from the layout's.
     #[error("model file: {found} parameters given, the layout has {expected}")]
     Length {
-        /// Parameters of the layout.
+        /// Number of parameters in the layout.
         expected: usize,
-        /// Parameters given.
+        /// Number of parameters given.
         found: usize,
     },
     /// The metadata does not describe a model.
@@ -153,7 +153,7 @@ pub fn decode_model(bytes: &[u8], layout: &ParameterLayout) -> Result<ModelFile,
     Ok(ModelFile { parameters, metadata })
 }
 
-/// Writes a model file so that a crash leaves either the old file or the new one, never a part.
+/// Writes a model file so that a crash leaves either the old file or the new one, never a partial file.
 ///
 /// # Errors
 /// [`ExportError::Length`] or [`ExportError::Io`].
@@ -192,6 +192,7 @@ pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), 
     let bytes = read_file(path)?;
     let description = ModelDescription::from_metadata(&metadata(&bytes)?)?;
     let (inputs, outputs) = (description.data.input_width(), description.data.output_width());
+    // An upper bound on the number of `f32` parameters in the file.
     let capacity = bytes.len() / 4;
     let refuse = |expected| Err(ExportError::Length { expected, found: capacity });
     // Metadata may claim any size. Build a layout only if the file is large enough to hold it or, for a file without
@@ -336,6 +337,7 @@ mod tests {
     /// depend on this.
     #[test]
     fn encoding_matches_the_safetensors_library() {
+        // With more than ten layers, name order differs from layout order: `layers.10` sorts before `layers.2`.
         let hidden = vec![3; 11];
         let layout = ParameterLayout::from_model(&ModelSpec::Mlp(family::Mlp { hidden }), 4, 2);
         let parameters = layout.initial_parameters(5);

@@ -12,11 +12,12 @@ use crate::{peft, xgboost};
 /// Name of the transformers configuration file, which is written next to `model.safetensors`.
 pub const FILE: &str = "config.json";
 
-/// Writes the companion files next to a model file: [`FILE`] for families that transformers supports, or the [`peft`]
-/// files for adapters, which are extracted from the model file. Returns the configuration's path.
+/// Writes the companion files next to a model file: [`FILE`] for families that transformers supports, the [`peft`]
+/// files for adapters, or an XGBoost file for trees. Adapters and trees are extracted from the model file. Returns the
+/// path of the configuration or XGBoost file, or `None` if nothing was written.
 ///
 /// # Errors
-/// [`ExportError::Io`] or, for adapters, any error in the model file.
+/// [`ExportError::Io`] or, for adapters and trees, any error in the model file.
 pub fn write_config(
     model_path: &Path,
     model: &ModelSpec,
@@ -44,7 +45,7 @@ pub fn write_config(
 /// Returns the names and contents of the files that [`write_config`] writes, with the configuration last.
 ///
 /// # Errors
-/// For adapters, any error in the model file.
+/// For adapters and trees, any error in the model file.
 pub fn companion_files(
     file: &[u8],
     model: &ModelSpec,

@@ -1,7 +1,8 @@
 //! The legacy wording of model cards and bills of materials.
 //!
-//! Releases 0.1.0 to 0.3.0 wrote this text, and jobs up to manifest version 12 still get it. Verification compares it
-//! word for word, so **never edit these literals**. The standard wording is beside each use, and says the same.
+//! Software releases 0.1.0 to 0.3.0 wrote this text, and jobs up to manifest version 12 still get it. Verification
+//! compares it word for word, so **never edit these literals**. For the meaning of a literal, see where it is used: the
+//! equivalent standard wording is beside it.
 
 use tributary_render::escape_markdown;
 

@@ -25,8 +25,8 @@ const PREFIX: &str = "base_model.model.";
 /// Suffixes of the two LoRA matrices.
 const LORA_SUFFIXES: [&str; 2] = [".lora_A.weight", ".lora_B.weight"];
 
-/// Builds both PEFT files from the bytes of a model file. Returns no files if no adapter is complete, because part of
-/// each is personalised.
+/// Builds both PEFT files from the bytes of a model file. Returns no files if every adapter has a personalised matrix,
+/// which the model file does not contain.
 ///
 /// # Errors
 /// [`ExportError`].
@@ -132,7 +132,7 @@ mod tests {
     }
 
     /// Writes a model file and its companion files; returns the configuration's path.
-    fn release(path: &Path, description: &ModelDescription) -> Option<PathBuf> {
+    fn write_files(path: &Path, description: &ModelDescription) -> Option<PathBuf> {
         let (layout, metadata) = (description.layout(), description.to_metadata().unwrap());
         write_model(path, &layout, &layout.initial_parameters(1), &metadata).unwrap();
         write_config(path, &description.model, &description.data).unwrap()
@@ -147,7 +147,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("model.safetensors");
         let description = adapters(&[LoraTarget::Query, LoraTarget::Down], Some(2));
-        let config = json_of(&release(&path, &description).unwrap());
+        let config = json_of(&write_files(&path, &description).unwrap());
         // The same export can be produced from the model file alone.
         fs::remove_file(folder.path().join(TENSORS)).unwrap();
         assert_eq!(json_of(&write_config_from_metadata(&path).unwrap().unwrap()), config);
@@ -195,7 +195,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(TENSORS);
         let description = adapters(&[LoraTarget::Up], None);
-        release(&path, &description).unwrap();
+        write_files(&path, &description).unwrap();
         assert_eq!(read_with_description(&path).unwrap().0, description);
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
     }
@@ -212,10 +212,10 @@ mod tests {
         };
         let all_personalised =
             ModelDescription { personal: tensors_matching("lora_B"), ..both.clone() };
-        assert_eq!(release(&path, &all_personalised), None);
+        assert_eq!(write_files(&path, &all_personalised), None);
         let one_personalised =
             ModelDescription { personal: tensors_matching("query.lora_B"), ..both };
-        let config = json_of(&release(&path, &one_personalised).unwrap());
+        let config = json_of(&write_files(&path, &one_personalised).unwrap());
         assert_eq!(config["target_modules"], json!(["encoder.layer.2.attention.self.value"]));
     }
 
@@ -226,7 +226,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("model.safetensors");
         let description = adapters(&[LoraTarget::Key], None);
-        release(&path, &description).unwrap();
+        write_files(&path, &description).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         write_config(&path, &description.model, &description.data).unwrap();
         let mode = fs::metadata(folder.path().join(TENSORS)).unwrap().permissions().mode();

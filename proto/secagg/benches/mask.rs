@@ -59,7 +59,7 @@ fn mask_kernels(criterion: &mut Criterion) {
     bench_kernels::<u16>(criterion, "mask/u16");
 }
 
-/// Ten million lanes of 32 bits: the vector does not fit a cache.
+/// Benchmarks ten million lanes of 32 bits, a vector that does not fit in the processor's cache.
 fn mask_large(criterion: &mut Criterion) {
     const LANES: usize = 10_000_000;
     let mut group = group(criterion, "mask/1e7");

@@ -1,7 +1,8 @@
 //! Hybrid key agreement between two nodes. HKDF combines X25519 (RFC 7748) and ML-KEM-768 (FIPS 203), so the root key
 //! stays secret as long as either scheme is secure. Each node encapsulates to the other, and can therefore prove in the
-//! same message that it holds the secrets of its direction. The cryptographic library draws the randomness for key
-//! pairs and encapsulations from the operating system. This module is independent of the messages and the ratchet.
+//! same message that it knows the X25519 secret and the secret of its own encapsulation. The cryptographic library
+//! draws the randomness for key pairs and encapsulations from the operating system. This module is independent of the
+//! messages and the ratchet.
 //!
 //! Below, `ct_ij` and `ss_ij` are the ciphertext and shared secret of the encapsulation from node i to node j, and
 //! `x_ij` is their X25519 shared secret.
@@ -138,7 +139,7 @@ pub(crate) fn derive_first_chain_key(
     ChainKey::filled(|out| extract_and_expand(&salt, &input, "chain", &[], out))
 }
 
-/// Concatenation of secrets of fixed length, allocated once and wiped.
+/// Concatenation of secrets of fixed length, allocated once so that no reallocation leaves a copy, and wiped on drop.
 fn concat_secrets(secrets: &[&[u8; 32]]) -> Zeroizing<Vec<u8>> {
     let mut joined = Zeroizing::new(Vec::with_capacity(secrets.len() * 32));
     for secret in secrets {
@@ -160,7 +161,7 @@ mod tests {
         hex::decode(text).unwrap().try_into().unwrap()
     }
 
-    /// RFC 7748, section 6.1, through the call the protocol makes.
+    /// Checks `EpochKeys::agree` against the test vector of RFC 7748, section 6.1.
     #[test]
     fn rfc7748_diffie_hellman() {
         let private = unhex("77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a");

@@ -100,8 +100,8 @@ impl Writer {
         self.raw(&value.to_le_bytes());
     }
 
-    /// A list count. Lists are per member, so 16 bits always suffice; a longer
-    /// list saturates and is then refused by every reader.
+    /// Writes the number of entries of a list. A list has about one entry per roster member at most, so 16 bits always
+    /// suffice; a larger count saturates and is then refused by every reader.
     pub(crate) fn count(&mut self, count: usize) {
         self.u16(u16::try_from(count).unwrap_or(u16::MAX));
     }
@@ -221,6 +221,7 @@ mod tests {
 
     #[test]
     fn a_list_allocates_no_more_than_the_input_justifies() {
+        // The list claims 255 entries, but only three bytes follow.
         let bytes = [0xff, 0x00, 1, 2, 3];
         let mut reader = Reader::new(&bytes);
         assert_eq!(reader.list(255, 1, Reader::u8), Err(DecodeError::Truncated));

@@ -26,11 +26,11 @@ pub struct RoundView {
     /// Hash of the round's parameters: clip norm, quantisation scale, noise, modulus, thresholds and communication
     /// graph.
     pub params_hash: Digest,
-    /// Digest of the previous result certificate, or zero before the first.
+    /// Digest of the previous round's certificate (`ResultQc`), or zero in the first round.
     pub previous: Digest,
 }
 
-/// `ctx`: hash over job, epoch transcript, the view and the cohort.
+/// Computes the context (`ctx`): the hash of the job hash, the key epoch's transcript hash, the view and the cohort.
 #[must_use]
 pub fn context(roster: &Roster, transcript: &Digest, view: &RoundView, cohort: &NodeSet) -> Digest {
     hash(

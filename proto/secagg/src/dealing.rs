@@ -41,7 +41,7 @@ impl SharePair {
     /// Seals the pair for its holder with AES-256-GCM. Context, dealer and holder are the associated data.
     ///
     /// The key is single-use, but a node whose disk was rolled back would reuse it for different shares. The nonce is
-    /// therefore random, so that two such parcels leak nothing about each other.
+    /// therefore random, so that the two ciphertexts leak nothing about each other.
     pub(crate) fn seal(
         &self,
         key: &ShareKey,
@@ -130,15 +130,15 @@ pub(crate) fn deal(
     let escrow_shares =
         shamir::deal(escrow_seed.expose(), threshold, &slots, rng).map_err(to_fault)?;
     let pairs =
-        self_shares.iter().zip(&escrow_shares).map(|(self_shares, escrow_shares)| SharePair {
-            self_share: SelfShare::copied(self_shares),
-            escrow_share: EscrowShare::copied(escrow_shares),
+        self_shares.iter().zip(&escrow_shares).map(|(self_share, escrow_share)| SharePair {
+            self_share: SelfShare::copied(self_share),
+            escrow_share: EscrowShare::copied(escrow_share),
         });
     Ok(holders.iter().map(|(holder, _)| *holder).zip(pairs).collect())
 }
 
-/// The holders of `dealer`'s shares within `cohort`, ascending, with their slots:
-/// both follow from the graph and are never sent.
+/// The holders of `dealer`'s shares within `cohort`, ascending, with their slots: holders and slots are derived from
+/// the communication graph and are never sent.
 pub(crate) fn holders(graph: &Graph, dealer: NodeIndex, cohort: &NodeSet) -> Vec<(NodeIndex, u8)> {
     let holders = graph.holders(dealer).intersection(cohort);
     holders.iter().filter_map(|holder| Some((holder, graph.slot(dealer, holder)?))).collect()
@@ -176,8 +176,8 @@ fn read_nonce(bytes: &[u8]) -> Result<Nonce, Fault> {
 fn associated_data(ctx: &Digest, from: NodeIndex, to: NodeIndex) -> [u8; 36] {
     let mut out = [0u8; 36];
     let bytes = ctx.0.into_iter().chain(from.to_bytes()).chain(to.to_bytes());
-    for (slot, byte) in out.iter_mut().zip(bytes) {
-        *slot = byte;
+    for (target, byte) in out.iter_mut().zip(bytes) {
+        *target = byte;
     }
     out
 }
@@ -192,9 +192,9 @@ mod tests {
     #[test]
     fn sealed_pairs_open_only_for_their_holder_dealer_and_context() {
         let mut rng = ChaCha20Rng::seed_from_u64(3);
-        let (b, z) = (SelfSeed::random(&mut rng), EscrowSeed::random(&mut rng));
+        let (self_seed, escrow_seed) = (SelfSeed::random(&mut rng), EscrowSeed::random(&mut rng));
         let holders = [0, 1, 2, 3].map(|node| (NodeIndex(node), node as u8 + 1));
-        let dealt = deal(&b, &z, 3, &holders, &mut rng).unwrap();
+        let dealt = deal(&self_seed, &escrow_seed, 3, &holders, &mut rng).unwrap();
         assert_eq!(dealt.len(), 4);
         let (ctx, other) = (hash("c", &[]), hash("d", &[]));
         let key = ShareKey::copied(&[8; 32]);
@@ -209,6 +209,7 @@ mod tests {
         assert!(open(&key, &other, from, to, &sealed).is_none());
         assert!(open(&key, &ctx, to, from, &sealed).is_none());
         assert!(open(&ShareKey::copied(&[9; 32]), &ctx, from, to, &sealed).is_none());
+        // Alter a byte of the nonce, of the ciphertext and of the authentication tag.
         for at in [0, 40, 91] {
             let mut altered = sealed;
             altered[at] ^= 1;

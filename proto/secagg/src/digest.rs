@@ -9,8 +9,8 @@ use aws_lc_rs::digest::{Context, SHA256};
 pub struct Digest(pub [u8; 32]);
 
 impl Digest {
-    /// The all-zero value, used where there is nothing to point to yet (for
-    /// example the result before the first round).
+    /// The all-zero value, a placeholder for a digest that does not exist yet, such as that of the previous round
+    /// certificate in the first round.
     pub const ZERO: Self = Self([0; 32]);
 
     /// Reads 64 hexadecimal digits.
@@ -58,8 +58,8 @@ pub(crate) fn parse_hex32(text: &str) -> Result<[u8; 32], HexError> {
 /// `SHA-256(len(label) || label || len(part) || part || ...)`, every length an
 /// 8-byte little-endian number.
 ///
-/// The encoding is injective, so two different lists of parts can never be
-/// hashed to one input, and every use has its own label.
+/// The encoding is injective, so two different lists of parts never give the same SHA-256 input. Every use has its own
+/// label.
 #[must_use]
 pub fn hash(label: &str, parts: &[&[u8]]) -> Digest {
     let mut hasher = Hasher::new(label);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn hex_round_trips_and_refuses() {
+    fn hex_round_trips_and_invalid_text_is_rejected() {
         let digest = hash("x", &[]);
         assert_eq!(Digest::from_hex(&digest.to_string()), Ok(digest));
         assert!(Digest::from_hex("00").is_err());

@@ -130,6 +130,8 @@ impl Evidence {
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let kind = reader.u8()?;
+        // The largest proof, `BadDealing`, has a commit and one frame per holder. Each frame has a 4-byte length
+        // prefix.
         let max_frames = limits.members.saturating_add(1);
         let frames = reader.list(max_frames, 4, |reader| reader.blob(limits.max_frame))?;
         reader.finish()?;
@@ -206,7 +208,7 @@ fn verify_equivocation(
         return Err(EvidenceError::Inconclusive("the aggregator did not sign both messages"));
     }
     // Each node gets its own relay, so two relays contradict each other only if their parcels have the same recipient
-    // or their committed sets differ.
+    // or they list different sets of nodes as having committed.
     if let (ServerMessage::ShareRelay(one), ServerMessage::ShareRelay(other)) = (&one, &other) {
         let to = |relay: &ShareRelay| relay.parcels.first().map(|parcel| parcel.to);
         if to(one) != to(other) && one.committed == other.committed {

@@ -76,6 +76,7 @@ impl Fault {
         }
     }
 
+    /// Reports an invalid message relayed from `node`. If `node` is `None`, the aggregator alone is blamed.
     pub(crate) fn disputed(node: Option<NodeIndex>, what: String) -> Self {
         match node {
             Some(node) => Self::Disputed { node, what },

@@ -39,7 +39,7 @@ impl VerifyingKey {
     /// Reads 64 hexadecimal digits.
     ///
     /// # Errors
-    /// [`HexError`] if the text is not exactly that.
+    /// [`HexError`] if the text is not exactly 64 hexadecimal digits.
     pub fn from_hex(text: &str) -> Result<Self, HexError> {
         parse_hex32(text).map(Self)
     }
@@ -57,7 +57,7 @@ impl fmt::Debug for VerifyingKey {
     }
 }
 
-/// An Ed25519 signing key. Not `Clone`, not serialisable, printed redacted; the
+/// An Ed25519 signing key. It is neither `Clone` nor serialisable, and `Debug` redacts the secret. The cryptographic
 /// library wipes the key material when it is dropped.
 pub struct Identity {
     pair: Ed25519KeyPair,
@@ -86,7 +86,7 @@ impl Identity {
     /// Reads an identity from PKCS#8, version 1 or 2.
     ///
     /// # Errors
-    /// [`IdentityError::Pkcs8`] if the bytes are no Ed25519 key.
+    /// [`IdentityError::Pkcs8`] if the bytes are not an Ed25519 key.
     pub fn from_pkcs8(document: &[u8]) -> Result<Self, IdentityError> {
         let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(document)
             .map_err(|_| IdentityError::Pkcs8)?;
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn pkcs8_round_trips_and_refuses() {
+    fn pkcs8_round_trips_and_an_invalid_document_is_rejected() {
         let identity = Identity::generate().unwrap();
         let restored = Identity::from_pkcs8(&identity.to_pkcs8()).unwrap();
         assert_eq!(restored.verifying_key(), identity.verifying_key());
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn fingerprint_and_hex() {
+    fn key_round_trips_through_hex_and_fingerprint_has_eight_groups() {
         let key = Identity::generate().unwrap().verifying_key();
         assert_eq!(VerifyingKey::from_hex(&key.to_string()), Ok(key));
         assert_eq!(key.fingerprint().len(), 8 * 4 + 7);

@@ -42,9 +42,8 @@ impl fmt::Display for Party {
     }
 }
 
-/// A set of nodes out of a roster of fixed size, kept as a canonical bitmap:
-/// two equal sets have equal encodings. Bit `i` of byte `i / 8` (least
-/// significant first) stands for node `i`; unused bits are zero.
+/// A set of nodes out of a roster of fixed size, kept as a canonical bitmap: two equal sets have equal encodings. Bit
+/// `i % 8` of byte `i / 8` (least significant first) represents node `i`; unused bits are zero.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct NodeSet {
     roster: u16,

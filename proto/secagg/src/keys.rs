@@ -66,7 +66,7 @@ impl ChainKey {
     }
 
     /// Derives the key of the pair's acknowledgement tags under `ctx`. It is independent of the edge, because the
-    /// aggregator opens the edges of dropouts.
+    /// aggregator decrypts the edges of dropouts.
     pub(crate) fn ack_key(&self, ctx: &Digest) -> Result<AckKey, Fault> {
         AckKey::filled(|out| expand(self.expose(), "acknowledgement", &[&ctx.0], out))
     }
@@ -90,14 +90,14 @@ impl SelfSeed {
         MaskKey::filled(|out| expand(self.expose(), "self mask", &[&ctx.0], out))
     }
 
-    /// `com_b`: commitment of `owner` to the seed.
+    /// Returns `owner`'s commitment to its self seed (`com_b` in `PROTOCOL.md`).
     pub(crate) fn commitment(&self, ctx: &Digest, owner: NodeIndex) -> Digest {
         hash("self seed", &[&ctx.0, &owner.to_bytes(), self.expose()])
     }
 }
 
 impl EscrowSeed {
-    /// `com_z`: commitment of `owner` to the escrow seed.
+    /// Returns `owner`'s commitment to its escrow seed (`com_z` in `PROTOCOL.md`).
     pub(crate) fn commitment(&self, ctx: &Digest, owner: NodeIndex) -> Digest {
         hash("escrow seed", &[&ctx.0, &owner.to_bytes(), self.expose()])
     }
@@ -140,8 +140,8 @@ impl EscrowSeed {
 }
 
 impl AckKey {
-    /// Computes the MAC by which `from` proves to `to` that it acknowledged `manifest`. The direction is part of the
-    /// input, so a tag cannot be reflected to its sender.
+    /// Computes the MAC by which `from` proves to `to` that it acknowledged the survivor manifest whose hash is
+    /// `manifest`. The direction is part of the input, so a tag cannot be reflected to its sender.
     pub(crate) fn tag(
         &self,
         from: NodeIndex,

@@ -32,7 +32,7 @@ impl LaneBits {
         self.0
     }
 
-    /// Whether lanes are worked on in 16-bit words.
+    /// Whether lanes are stored in 16-bit words.
     #[must_use]
     pub const fn is_narrow(self) -> bool {
         self.0 <= 16
@@ -48,9 +48,9 @@ impl LaneBits {
 /// A vector of lanes. `Debug` omits the values, because they may be a node's unmasked vector.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Lanes {
-    /// 16-bit words, for up to 16 bits a lane.
+    /// 16-bit words, for up to 16 bits per lane.
     Narrow(Vec<u16>),
-    /// 32-bit words, for 17 to 32 bits a lane.
+    /// 32-bit words, for 17 to 32 bits per lane.
     Wide(Vec<u32>),
 }
 
@@ -99,7 +99,7 @@ impl Lanes {
         self
     }
 
-    /// The packed bytes of the whole vector, little-endian, `bits` bits a lane.
+    /// The packed bytes of the whole vector, little-endian, `bits` bits per lane.
     #[must_use]
     pub fn pack(&self, bits: LaneBits) -> Vec<u8> {
         self.pack_range(bits, 0..self.len())
@@ -238,6 +238,7 @@ mod tests {
     #[test]
     fn the_longest_carries_stay_in_their_lanes() {
         for bits in (1..=32).filter_map(LaneBits::new) {
+            // 131 lanes are two full blocks of 64 and a remainder.
             let packed = |word: u32| packing::pack(bits, &[word; 131]);
             for (a, b) in [(u32::MAX, 1), (u32::MAX, u32::MAX), (u32::MAX, 0)] {
                 let mut sum = packed(a);

@@ -68,8 +68,7 @@ pub use spool::{Blob, Scratch, Spool};
 pub use sum::PackedSum;
 pub use vector::{Shape, VectorKind, vector_root};
 
-/// Version of the protocol and of its byte format. It is in every frame and
-/// under every signature.
+/// Version of the protocol and of its byte format. It is included in every frame and covered by every signature.
 pub const PROTOCOL_VERSION: u16 = 3;
 
 /// Lanes in one `MaskedChunk` or `SumChunk` (the last one of a vector may

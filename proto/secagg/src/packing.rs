@@ -140,24 +140,24 @@ fn pack_width<const BITS: usize, W: Word>(words: &[W], out: &mut [u8]) {
 fn pack_group<const BITS: usize, W: Word>(group: &[W; GROUP_LANES], out: &mut [u8]) {
     let words = out.as_chunks_mut::<4>().0;
     let Some((words, _)) = words.split_first_chunk_mut::<BITS>() else { return };
-    let mut held = 0u64;
+    let mut buffer = 0u64;
     macro_rules! lanes {
         ($($position:literal)*) => {$({
             let (at, shift) = ($position * BITS / 32, $position * BITS % 32);
-            held |= (u64::from(group[$position].to_u32()) & mask::<BITS>()) << shift;
+            buffer |= (u64::from(group[$position].to_u32()) & mask::<BITS>()) << shift;
             if shift + BITS >= 32 {
                 #[expect(clippy::cast_possible_truncation, reason = "the high bits stay in the buffer")]
-                let low = held as u32;
+                let low = buffer as u32;
                 // The index is below `BITS`, because 32 lanes fill `BITS` words.
                 #[expect(clippy::indexing_slicing, reason = "at most 31 * BITS / 32")]
                 let target = &mut words[at];
                 *target = low.to_le_bytes();
-                held >>= 32;
+                buffer >>= 32;
             }
         })*};
     }
     lanes!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31);
-    debug_assert_eq!(held, 0, "32 lanes are whole words");
+    debug_assert_eq!(buffer, 0, "32 lanes must fill a whole number of words");
 }
 
 #[inline(always)]

@@ -26,8 +26,8 @@ impl Roster {
     /// Checks and builds a roster.
     ///
     /// # Errors
-    /// [`ParameterError`] if a key occurs twice, the number of members is not
-    /// `thresholds.n`, or the thresholds do not protect the nodes.
+    /// [`ParameterError`] if a key occurs twice, the number of members is not `thresholds.n`, or the thresholds violate
+    /// the security conditions in `Thresholds::check`.
     pub fn new(
         job: Digest,
         members: Vec<VerifyingKey>,
@@ -92,8 +92,8 @@ impl Roster {
         u16::try_from(position).ok().map(NodeIndex)
     }
 
-    /// Hash over job, thresholds and all keys. It enters every epoch transcript,
-    /// so parties with different rosters or thresholds share no key.
+    /// Hashes the job hash, the thresholds and all keys. The result is part of every epoch transcript, so parties with
+    /// different rosters or thresholds share no key.
     #[must_use]
     pub fn digest(&self) -> Digest {
         let thresholds = self.thresholds.to_bytes();

@@ -31,7 +31,7 @@ macro_rules! secret32 {
                 secret
             }
 
-            /// The bytes, for use in a primitive.
+            /// Returns the secret bytes, for use in a cryptographic primitive.
             pub(crate) fn expose(&self) -> &[u8; 32] {
                 &self.0
             }
@@ -54,7 +54,7 @@ macro_rules! secret32 {
 secret32! {
     /// The key of one step of a node pair's forward-secure ratchet.
     ChainKey;
-    /// Raw X25519 agreement of a pair.
+    /// The raw X25519 shared secret of two nodes.
     SharedPoint;
     /// Shared secret of one ML-KEM encapsulation.
     KemSecret;
@@ -62,7 +62,7 @@ secret32! {
     EdgeKey;
     /// Single-use key that seals the shares one node deals to another.
     ShareKey;
-    /// Key of the pairwise tags on survivor acknowledgements.
+    /// Key of the MACs by which two nodes prove to each other that they acknowledged the survivor manifest.
     AckKey;
     /// `b_u`, seed of a node's self mask under one context.
     SelfSeed;

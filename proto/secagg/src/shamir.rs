@@ -3,7 +3,7 @@
 //! The field is that of AES (`x^8 + x^4 + x^3 + x + 1`). Slots (the shares' x-coordinates) and Lagrange coefficients
 //! are public. Secrets, polynomial coefficients and shares are only added, or multiplied by a public scalar, on packed
 //! words without lookup tables. No branch or memory address therefore depends on a secret. Every non-constant
-//! coefficient is uniform over the whole field, **zero included**: excluding zero would let `t - 1` shares leak
+//! coefficient is uniform over the whole field, **zero included**: excluding zero would let `threshold - 1` shares leak
 //! information.
 
 use rand_core::RngCore;
@@ -40,7 +40,7 @@ pub enum ShamirError {
 /// fewer reveal nothing.
 ///
 /// # Errors
-/// [`ShamirError`] if the threshold does not fit, or a slot is zero or repeated.
+/// [`ShamirError`] if the threshold is zero or above the number of slots, or a slot is zero or repeated.
 pub fn deal(
     secret: &[u8; 32],
     threshold: usize,
@@ -78,7 +78,7 @@ pub struct Interpolation {
 }
 
 impl Interpolation {
-    /// Prepares for the shares in `slots`; their number must be the threshold.
+    /// Computes the Lagrange coefficients for `slots`. The number of slots must be at least the threshold.
     ///
     /// # Errors
     /// [`ShamirError`] if there is no slot, or one is zero or repeated.
@@ -97,7 +97,7 @@ impl Interpolation {
         Ok(Self { weights: slots.iter().map(weight).collect() })
     }
 
-    /// Reconstructs the secret from `shares`, which are in slot order.
+    /// Reconstructs the secret from `shares`, which are in the order of the slots given to `at_zero`.
     ///
     /// # Errors
     /// [`ShamirError::ShareCount`] if their number is not that of the slots.
@@ -213,7 +213,7 @@ mod tests {
 
     use super::{Interpolation, Packed, ShamirError, deal, gf_multiply, inverse};
 
-    /// Schoolbook multiplication modulo x^8+x^4+x^3+x+1, written another way.
+    /// Schoolbook multiplication modulo x^8+x^4+x^3+x+1, implemented independently of `gf_multiply`.
     fn naive_multiply(a: u8, b: u8) -> u8 {
         let mut wide = 0u16;
         for bit in 0..8 {
@@ -278,8 +278,8 @@ mod tests {
         }
     }
 
-    /// How often each tuple of `t - 1` shares occurs over all choices of the
-    /// random coefficients drawn from `values`.
+    /// How often each tuple of `threshold - 1` shares occurs over all choices of the random coefficients drawn from
+    /// `values`.
     fn histogram(
         secret: u8,
         slots: &[u8],
@@ -287,6 +287,7 @@ mod tests {
     ) -> std::collections::BTreeMap<Vec<u8>, u32> {
         let threshold = slots.len() + 1;
         let mut all: Vec<u8> = slots.to_vec();
+        // `deal` needs at least `threshold` slots, so add an arbitrary one whose share is ignored.
         all.push(200);
         let mut seen = std::collections::BTreeMap::new();
         for index in 0..values.len().pow(slots.len() as u32) {
@@ -328,7 +329,8 @@ mod tests {
             let shares = deal(&[9; 32], 2, &[1, 2], &mut rng).unwrap();
             constant_shares += shares[0].iter().filter(|byte| **byte == 9).count();
         }
-        // 6400 bytes, each zero with probability 1/256.
+        // A share's byte equals the secret's byte exactly if its coefficient is zero. Each of the 6400 coefficients is
+        // zero with probability 1/256, so 25 are expected.
         assert!((5..60).contains(&constant_shares), "{constant_shares}");
     }
 
@@ -347,8 +349,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
         #[test]
-        fn any_threshold_of_shares_reconstructs_the_secret(secret: [u8; 32], n in 1usize..=128, cut in 0.0f64..1.0, seed: u64) {
-            let threshold = 1 + (cut * n as f64) as usize;
+        fn any_threshold_of_shares_reconstructs_the_secret(secret: [u8; 32], n in 1usize..=128, threshold_fraction in 0.0f64..1.0, seed: u64) {
+            let threshold = 1 + (threshold_fraction * n as f64) as usize;
             let mut slots: Vec<u8> = (1..=n as u8).collect();
             let mut rng = ChaCha20Rng::seed_from_u64(seed);
             let shares = deal(&secret, threshold, &slots, &mut rng).unwrap();

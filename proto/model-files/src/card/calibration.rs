@@ -178,9 +178,9 @@ fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
     let mark = |group: &Comparison, value| {
         Mark::new(format!("predicted {}", format_value(*kind, group.predicted)), value, 3)
     };
-    let bound = |value: f64| if kind.is_probability() { value.clamp(0.0, 1.0) } else { value };
+    let clamp = |value: f64| if kind.is_probability() { value.clamp(0.0, 1.0) } else { value };
     let observed = |group: &Comparison| {
-        let interval = (bound(group.observed - group.margin), bound(group.observed + group.margin));
+        let interval = (clamp(group.observed - group.margin), clamp(group.observed + group.margin));
         (group.predicted, mark(group, group.observed).with_interval("margin", interval))
     };
     chart.line("observed", curve.iter().map(observed));
@@ -190,6 +190,7 @@ fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
 }
 
 /// Formats a probability as a percentage with at least two significant digits, and any other value with at least four.
+/// Very small values get fewer, because decimal places are limited to 4 and 9 respectively.
 fn format_value(kind: PredictionKind, value: f64) -> String {
     let decimals = |value: f64, digits: i32| {
         if value.is_normal() {

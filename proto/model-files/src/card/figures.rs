@@ -20,11 +20,11 @@ const LOSSES: [&str; 4] =
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Quality {
-    /// Training rounds of the parameters that were measured.
+    /// Number of training rounds that produced the measured parameters.
     pub measured_after: u32,
     /// Whether the measured parameters are the released ones. If not, the job ended between two evaluations.
     pub of_released: bool,
-    /// Noisy count of held-out records. For a language model, the token count in units of windows.
+    /// Noisy count of held-out records. For a language model, the token count in units of context windows.
     pub records: f64,
     /// Standard deviation of the noise in each count, in units of records.
     pub noise: f64,

@@ -87,7 +87,7 @@ pub struct ModelCard {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Model {
-    /// Family, as in the job.
+    /// The model family, as named in the job file.
     pub family: String,
     /// Number of parameters.
     pub parameters: u64,
@@ -117,7 +117,7 @@ pub struct Training {
     pub rounds: u32,
     /// Training rounds that were run.
     pub rounds_run: u32,
-    /// Training rounds of the plan.
+    /// Training rounds that were planned.
     pub rounds_planned: u32,
     /// Total number of certified rounds.
     pub secure_rounds: u32,
@@ -134,7 +134,7 @@ pub struct Training {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Privacy {
-    /// Mode, as in the job.
+    /// The privacy mode, as named in the job file.
     pub mode: String,
     /// The mode's guarantee and threat model, in words.
     pub promise: String,
@@ -144,7 +144,7 @@ pub struct Privacy {
     pub epsilon: Option<f64>,
     /// Delta of the whole job.
     pub delta: f64,
-    /// Releases charged in advance: statistics, training, evaluation.
+    /// Numbers of releases reserved for statistics, training and evaluation, in that order.
     pub releases: [u32; 3],
     /// Releases reserved for fairness comparisons; omitted if zero.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -168,7 +168,8 @@ pub struct Silos {
     pub declared_records: u64,
     /// Each agency with its declared records; empty unless `card.name_agencies` is set.
     pub named: Vec<(String, u64)>,
-    /// Minimum number of agencies in an unmasked sum; 0 if no evidence gives the number.
+    /// Minimum number of agencies in an unmasked sum; 0 for a simulation without masking or noise, whose evidence does
+    /// not record the minimum.
     pub min_survivors: u16,
 }
 
@@ -178,7 +179,7 @@ pub struct Silos {
 pub struct Origin {
     /// The combined terms of use.
     pub terms: InheritedTerms,
-    /// Markings that the agencies put on the datasets.
+    /// Handling markings that the agencies put on the datasets, such as `CUI//SP-PRVCY`.
     pub markings: Vec<String>,
     /// Dates on which a dataset was withdrawn, as `YYYY-MM-DD`.
     pub withdrawn: Vec<String>,
@@ -188,7 +189,7 @@ impl ModelCard {
     /// Builds the card from a job's state and its published sums, given as (round, packed lanes) in round order.
     ///
     /// # Errors
-    /// From the accountant.
+    /// If the privacy accountant cannot compute the job's epsilon.
     pub fn from_state<'a>(
         job: &Job,
         state: &ModelState,

@@ -30,6 +30,7 @@ pub(super) fn figures(
             wording.pick("squared units of the label", legacy::SQUARED_ERROR_UNIT),
         ]
     };
+    // `misses` contains the regression metrics: the absolute error and the explained share.
     let errors = pointwise.misses.zip(simultaneous.misses);
     let intervals = errors
         .and_then(|(pointwise, simultaneous)| pointwise.explained.zip(simultaneous.explained));
@@ -61,6 +62,7 @@ pub(super) fn figures(
             (absolute(pointwise), absolute(simultaneous)),
         )
     });
+    // For these models, `log_loss` contains the normalised squared error or deviance.
     let loss_in_label_unit =
         |measured: &EvaluationMetrics| scale_interval(&measured.log_loss, scale.loss_normaliser());
     let losses = (loss_in_label_unit(pointwise), loss_in_label_unit(simultaneous));

@@ -56,7 +56,8 @@ pub(crate) fn manifest(text: &str) -> Manifest {
     }
 }
 
-/// Builds a card from evaluations of 1000 records, each given as (correct predictions, total loss).
+/// Builds a card from evaluations of 1000 records, each given as (correct predictions, total loss). The loss is in
+/// units of its clipping bound, 8, so a total of 60 is a mean loss of 0.48.
 fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
     let job = Job::new(manifest(text)).unwrap();
     let mut state = job.initial_state();
@@ -66,7 +67,8 @@ fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
             Operation::Evaluation => {
                 let Some((correct, loss)) = next.next() else { break };
                 let wrong = (1000 - correct) / 2;
-                // Put all records in the outermost bins of each class.
+                // The vector is a score histogram for each of the two classes, followed by the loss. Put all records in
+                // the outermost bins of each histogram.
                 let bins = operation.vector_len as usize / 2;
                 let mut records = vec![0; 2 * bins + 1];
                 (records[0], records[2 * bins - 1], records[2 * bins]) =
@@ -74,6 +76,7 @@ fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
                 (records[bins - 1], records[bins]) = (wrong, wrong);
                 records.iter().map(|v| (*v as f64 * operation.scale()) as i64).collect()
             }
+            // The sums of other rounds are arbitrary.
             _ => vec![9000; operation.vector_len as usize],
         };
         sums.push((state.completed, operation.pack(&operation.to_lanes(&sum))));
@@ -133,10 +136,10 @@ fn numeric_targets_report_squared_error_and_no_accuracy() {
     let model = "family = \"graph\"\ntarget = \"features\"\ninputs = [{ shape = [1, 1] }]\n\
                  steps = [{ op = \"linear\", x = 0, weight = \"w\" }]\n\
                  tensors = [{ name = \"w\", shape = [1, 1], initial = { fill = 0.5 } }]";
-    let cost = "max = 10.0 }, { kind = \"numeric\", column = \"cost\", min = 0.0, max = 9.0 }]";
+    let with_cost_feature = "max = 10.0 }, { kind = \"numeric\", column = \"cost\", min = 0.0, max = 9.0 }]";
     let text = JOB
         .replace("label = { column = \"y\", positive = \"1\", negative = \"0\" }\n", "")
-        .replace("max = 10.0 }]", cost)
+        .replace("max = 10.0 }]", with_cost_feature)
         .replace("family = \"mlp\"\nhidden = []", model)
         .replace("bins = 4\n", "");
     let card = card(&text, &[(0, 80), (0, 60), (0, 70)]);
@@ -155,9 +158,9 @@ fn numeric_targets_report_squared_error_and_no_accuracy() {
     for unexpected in ["accuracy", "log_loss", "log loss", "nats", "AUC"] {
         assert!(!page.contains(unexpected), "{unexpected}: {page}");
     }
-    let read = text.replace("\"features\"", "\"inputs\"").replace("[1, 1]", "[1, 2]");
-    let read = read.replace("shape = [1, 2], initial", "shape = [2, 2], initial");
-    let page = self::card(&read, &[]).to_string();
+    let autoencoder = text.replace("\"features\"", "\"inputs\"").replace("[1, 1]", "[1, 2]");
+    let autoencoder = autoencoder.replace("shape = [1, 2], initial", "shape = [2, 2], initial");
+    let page = self::card(&autoencoder, &[]).to_string();
     assert!(
         page.contains("| inputs | x, cost |") && page.contains("| predicts | its own inputs |")
     );
@@ -178,13 +181,13 @@ fn card_includes_author_text_and_permitted_agency_names() {
 #[test]
 fn card_states_when_the_released_model_was_not_evaluated() {
     // The job was ended before its second evaluation: the last state is newer than the one evaluation.
-    let last = JOB.replace("keep = \"best\"\n", "");
-    let card = card(&last, &[(700, 80)]);
+    let keep_last = JOB.replace("keep = \"best\"\n", "");
+    let card = card(&keep_last, &[(700, 80)]);
     assert_eq!((card.training.rounds, card.quality.as_ref().unwrap().measured_after), (4, 2));
     assert!(card.to_string().contains("The released model was not measured"));
-    let none =
+    let unevaluated =
         self::card(&JOB.replace("[evaluation]\nbins = 4\nevery = 2\nkeep = \"best\"\n", ""), &[]);
-    assert!(none.quality.is_none() && none.to_string().contains("Not measured"));
+    assert!(unevaluated.quality.is_none() && unevaluated.to_string().contains("Not measured"));
 }
 
 #[test]

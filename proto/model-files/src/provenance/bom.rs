@@ -18,7 +18,7 @@ const MODEL: &str = "model";
 pub(super) fn document(
     lineage: &Lineage,
     card: &ModelCard,
-    model: &str,
+    model_sha256: &str,
     released_at: &str,
 ) -> Value {
     let datasets: Vec<String> =
@@ -33,14 +33,14 @@ pub(super) fn document(
         "metadata": {
             "timestamp": released_at,
             "tools": {"components": [{"type": "application", "name": "tributary"}]},
-            "component": component(lineage, card, model, &datasets),
+            "component": component(lineage, card, model_sha256, &datasets),
         },
         "components": components.collect::<Vec<_>>(),
         "dependencies": [{"ref": MODEL, "dependsOn": datasets}],
     })
 }
 
-fn component(lineage: &Lineage, card: &ModelCard, model: &str, datasets: &[String]) -> Value {
+fn component(lineage: &Lineage, card: &ModelCard, model_sha256: &str, datasets: &[String]) -> Value {
     let ancestors = lineage.jobs().skip(1).map(|job| {
         json!({
             "type": "machine-learning-model",
@@ -57,7 +57,7 @@ fn component(lineage: &Lineage, card: &ModelCard, model: &str, datasets: &[Strin
         "name": lineage.job,
         "version": lineage.job_hash,
         "description": lineage.description,
-        "hashes": [{"alg": "SHA-256", "content": model}],
+        "hashes": [{"alg": "SHA-256", "content": model_sha256}],
         "modelCard": model_card(card, datasets),
     });
     insert_if(&mut object, "licenses", license(&terms), !terms.is_empty());
@@ -234,7 +234,7 @@ fn governance(used: &DatasetUse, wording: Wording) -> Value {
     object
 }
 
-/// Terms of use have no licence identifier, so they are given as a name.
+/// Builds a `licenses` list. Terms of use have no SPDX identifier, so their text is given as the licence's name.
 fn license(terms: &str) -> Value {
     json!([{"license": {"name": terms}}])
 }

@@ -1,6 +1,6 @@
 //! Checks that every file of a release matches its signature and that all files describe the same job.
 //!
-//! Only [`KEY`] is trusted. The key's owner and the truth of the lineage are verified elsewhere.
+//! Only [`KEY`] is trusted. The key's owner and the truth of the lineage are not checked here.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ pub struct Finding {
     pub problem: String,
 }
 
-/// Checks all files of a release, by name.
+/// Checks all files of a release, given as a map from file name to content.
 #[must_use]
 pub fn check(files: &BTreeMap<String, Vec<u8>>, verify: Verify<'_>) -> ReleaseReport {
     let mut release = ReleaseChecker { files, verify, findings: Vec::new() };
@@ -228,6 +228,7 @@ impl ReleaseChecker<'_> {
             .get(MODEL)
             .and_then(|model| regenerate_companion_files(model).ok())
             .unwrap_or_default();
+        // Skip the standard files, which are checked separately, and files that already have a finding.
         let documents = FILES.into_iter().chain([MODEL, card::JSON, card::MARKDOWN]);
         let documents: Vec<&str> =
             documents.chain(self.findings.iter().map(|finding| &*finding.file)).collect();
@@ -249,10 +250,10 @@ impl ReleaseChecker<'_> {
     }
 
     /// Checks that a document of another version at least names the same model, job and datasets.
-    fn check_subject(&mut self, file: &str, stated: &Value, lineage: &Lineage, model: &str) {
+    fn check_subject(&mut self, file: &str, stated: &Value, lineage: &Lineage, model_sha256: &str) {
         let text = stated.to_string();
         let datasets = lineage.datasets_in_model().map(|(job, used)| used.id(job));
-        let mut names = datasets.chain([lineage.job_hash.clone(), model.to_owned()]);
+        let mut names = datasets.chain([lineage.job_hash.clone(), model_sha256.to_owned()]);
         if let Some(name) = names.find(|name| !text.contains(name)) {
             self.report(file, format!("does not mention {name}"));
         }

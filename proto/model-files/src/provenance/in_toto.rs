@@ -18,7 +18,7 @@ const PAYLOAD_TYPE: &str = "application/vnd.in-toto+json";
 /// JSON pointer to the release time in a statement.
 pub(super) const TIME_POINTER: &str = "/predicate/runDetails/metadata/finishedOn";
 
-/// JSON pointer to the release's [`DOCUMENTS_VERSION`] in a statement.
+/// JSON pointer to the release's [`DOCUMENTS_VERSION`] in a statement, which stores it under the key `forms`.
 pub(super) const VERSION_POINTER: &str = "/predicate/runDetails/builder/version/forms";
 
 /// A signed statement.

@@ -36,7 +36,7 @@ pub struct Lineage {
     pub hides_agencies: bool,
     /// Number of certified rounds that contributed to the released parameters.
     pub rounds: u32,
-    /// The datasets of its agencies, in the order of the roster.
+    /// The datasets of the job's agencies, in the order of the roster.
     pub datasets: Vec<DatasetUse>,
     /// The terms that the model inherits from all its training datasets.
     pub terms: InheritedTerms,
@@ -60,10 +60,10 @@ pub struct DatasetUse {
     pub rounds: u32,
     /// The agency's identifiers of the dataset versions used in these rounds.
     pub versions: Vec<String>,
-    /// How the job was approved; absent if the node's version did not report it.
+    /// How the job was approved; absent if the node's software did not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<ApprovalKind>,
-    /// Hash of the study under which it ran, hex.
+    /// Hash of the study under which the job ran, hex.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub study: Option<String>,
     /// Expiry of the approval, in RFC 3339 format.
@@ -163,8 +163,8 @@ impl Lineage {
         Ok(lineage)
     }
 
-    /// Returns the number of certified rounds behind the released parameters. Later evaluation rounds, and rounds after
-    /// the best model, do not count.
+    /// Returns the number of certified rounds that contributed to the released parameters. Later evaluation rounds, and
+    /// rounds after the best model, do not count.
     #[must_use]
     pub fn rounds_seen(job: &Job, state: &ModelState) -> u32 {
         let sums = state.evaluations.as_ref().map_or(&[][..], |evaluations| &evaluations.sums[..]);

@@ -49,7 +49,7 @@ pub const SIGNATURE: &str = "model.sig";
 
 /// Version of the generated documents, including the Markdown card and the companion files for other libraries.
 /// Increase it whenever the same card, lineage and model would give different documents. Documents of other versions
-/// are checked for their subject only, not word for word.
+/// are not compared word for word; they only have to name the same model, job and datasets.
 const DOCUMENTS_VERSION: &str = "2";
 
 /// The files that distinguish a signed release from a plain export, which also has the model and its card.
@@ -95,13 +95,14 @@ pub enum ProvenanceError {
         /// The parse error.
         problem: String,
     },
-    /// The predecessor job's lineage is missing or belongs to a different job.
+    /// The predecessor job's lineage is missing or belongs to a different job. The value is the expected predecessor's
+    /// hash, or `None` if a lineage was given for a job that has no predecessor.
     #[error("{}", predecessor_message(.0.as_deref()))]
     Predecessor(Option<String>),
     /// There is no model to release.
     #[error("a release needs {MODEL}, and none was given")]
     NoModel,
-    /// The card cannot be written.
+    /// The model card cannot be written.
     #[error(transparent)]
     Export(#[from] ExportError),
     /// A document cannot be written as JSON.

@@ -1,5 +1,5 @@
-//! A model's lineage in W3C PROV, as PROV-JSON: datasets and models are entities, jobs activities, agencies and the
-//! aggregator agents.
+//! A model's lineage in W3C PROV, as PROV-JSON: datasets and models are entities, jobs are activities, and agencies and
+//! the aggregator are agents.
 
 use serde_json::{Map, Value, json};
 
@@ -29,8 +29,8 @@ pub(super) fn document(lineage: &Lineage, model_sha256: &str, released_at: &str)
                 &model_entity,
                 json!({"prov:label": label, "tributary:sha256": model_sha256}),
             );
-            let time = json!({"prov:entity": model_entity, "prov:activity": run, "prov:time": released_at});
-            document.relate("wasGeneratedBy", time);
+            let generation = json!({"prov:entity": model_entity, "prov:activity": run, "prov:time": released_at});
+            document.relate("wasGeneratedBy", generation);
         } else {
             document.put("entity", &model_entity, json!({"prov:label": label}));
             document.relate(
@@ -39,8 +39,8 @@ pub(super) fn document(lineage: &Lineage, model_sha256: &str, released_at: &str)
             );
         }
         document.associate(&run, AGGREGATOR);
-        if let Some(from) = predecessors.first() {
-            document.derive(&run, &model_entity, &entity(from));
+        if let Some(predecessor) = predecessors.first() {
+            document.derive(&run, &model_entity, &entity(predecessor));
         }
         for used in job.datasets.iter().filter(|used| used.rounds > 0) {
             document.dataset(job, used);

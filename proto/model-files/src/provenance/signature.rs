@@ -1,5 +1,5 @@
-//! The signature over a whole release in the form of the OpenSSF's model signing: a statement with the hash of every
-//! file, in a Sigstore bundle that needs no service.
+//! The signature over a whole release in the OpenSSF Model Signing format: a statement with the hash of every file, in
+//! a Sigstore bundle that can be verified offline, without a transparency log.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub(super) struct Bundle {
     pub(super) dsse_envelope: Envelope,
 }
 
-/// Signs these files under the name of their job.
+/// Signs the files and returns the Sigstore bundle. The statement's subject is named after the job.
 pub(super) fn sign(
     job: &str,
     files: &BTreeMap<String, Vec<u8>>,

@@ -53,8 +53,8 @@ impl Lineage {
         })
     }
 
-    /// Describes the terms and markings, naming their agencies unless all share them. `predecessors` lists the
-    /// predecessors, as returned by [`Self::jobs_with_predecessors`].
+    /// Describes the terms and markings, naming their agencies unless all share them. `predecessors` is this job's list
+    /// of earlier jobs, as returned by [`Self::jobs_with_predecessors`].
     fn describe_terms(&self, predecessors: &[Self]) -> Vec<String> {
         let uses = once(self).chain(predecessors).flat_map(|job| &job.datasets);
         let uses = uses.filter(|used| used.rounds > 0);

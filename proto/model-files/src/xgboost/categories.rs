@@ -2,7 +2,8 @@
 //!
 //! XGBoost 3.2 cuts the UTF-8 bytes of a pandas column's categories at offsets that it has counted in characters, so it
 //! misreads every value from the first non-ASCII one on. The file therefore lists the misread spellings too, as aliases
-//! that take the same branch at every split. They are those of a column whose categories are the job's values in order.
+//! that take the same branch at every split. The aliases are computed for a pandas column whose categories are exactly
+//! the job's values, in the job's order.
 
 use std::collections::HashMap;
 
@@ -10,12 +11,13 @@ use serde_json::{Value, json};
 
 use super::column::Column;
 
-/// The stored names of all columns.
+/// The category names that the file stores, for all columns.
 pub(super) struct Categories {
     /// For each column, the category names in order of their XGBoost codes, each with the index of the job's value that
     /// it represents.
     columns: Vec<Vec<(Vec<u8>, usize)>>,
-    /// False if a misread spelling would stand for two values. Then no names are stored, and XGBoost takes codes as given.
+    /// False if a misread spelling would denote two values. Then no names are stored, and XGBoost uses the data frame's
+    /// category codes without recoding them.
     is_stored: bool,
 }
 
@@ -61,7 +63,7 @@ fn names(values: &[String]) -> Vec<(Vec<u8>, usize)> {
     values.iter().map(|value| value.as_bytes().to_vec()).zip(0..).collect()
 }
 
-/// The values followed by their misread spellings; `None` if one spelling would stand for two values.
+/// The values followed by their misread spellings; `None` if one spelling would denote two values.
 fn with_aliases(values: &[String]) -> Option<Vec<(Vec<u8>, usize)>> {
     let mut names = names(values);
     let mut value_by_name: HashMap<Vec<u8>, usize> = names.iter().cloned().collect();

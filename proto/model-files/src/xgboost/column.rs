@@ -26,9 +26,9 @@ pub enum Inputs {
 pub struct Column {
     /// The feature name in XGBoost.
     pub name: String,
-    /// The listed values of a category; empty for numbers.
+    /// The values that the job lists for a categorical column; empty for a numeric one.
     pub(super) values: Vec<String>,
-    /// `None` for a category.
+    /// `None` for a categorical column.
     pub(super) number: Option<NumericColumn>,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct NumericColumn {
     offset: f64,
     /// The smallest XGBoost input that falls into each bin.
     pub(super) thresholds: Vec<f32>,
-    /// Whether the model reads a missing cell as 0 on its scale.
+    /// Whether the model treats a missing value like a value that `scale` maps to 0.
     pub(super) missing_is_zero: bool,
 }
 
@@ -86,6 +86,7 @@ impl Column {
         if cell.is_nan() {
             return Some(f32::NAN);
         }
+        // A cardinality of 0 denotes a numeric column.
         let bin = bin(0, scale.apply(cell));
         let lowest = thresholds.get(bin).copied().unwrap_or(f32::MIN);
         let highest = thresholds.get(bin + 1).copied().unwrap_or(f32::MAX).next_down();
@@ -99,7 +100,7 @@ pub(super) fn imprecise_features(data: &DataSpec) -> impl Iterator<Item = &str> 
     data.features.iter().filter(|feature| offset(feature).is_some()).map(FeatureSpec::name)
 }
 
-/// The number to subtract from a feature that loses precision in 32 bits, such as days written as 20180116.
+/// The number to subtract from a feature that loses precision in 32 bits, such as dates written as 20180116.
 fn offset(feature: &FeatureSpec) -> Option<f64> {
     let (FeatureSpec::Numeric { min, max, .. } | FeatureSpec::Block { min, max, .. }) = *feature
     else {
@@ -173,9 +174,9 @@ mod tests {
 
     #[test]
     fn values_that_fit_f32_keep_their_bins_without_encoding() {
-        for (min, max, step) in [(2019.0, 2021.0, 1.0), (1e7, 1e7 + 30.0, 1.0), (0.0, 1.4, 10.0)] {
+        for (min, max, steps_per_unit) in [(2019.0, 2021.0, 1.0), (1e7, 1e7 + 30.0, 1.0), (0.0, 1.4, 10.0)] {
             let column = &Column::all(&spec(&[("x", min, max)]), Inputs::AsInTable)[0];
-            for cell in (-2..40).map(|at| min + f64::from(at) / step) {
+            for cell in (-2..40).map(|at| min + f64::from(at) / steps_per_unit) {
                 assert!(is_in_its_bin(column, cell, cell as f32), "{cell}");
             }
         }

@@ -89,7 +89,8 @@ pub fn precision_note(model: &ModelSpec, data: &DataSpec) -> Option<String> {
     })
 }
 
-/// Returns the number of boosting rounds in the exported file. An empty forest gets one, which holds the intercepts.
+/// Returns the number of boosting rounds in the exported file. An empty forest gets one round, which holds the
+/// intercepts.
 fn rounds(forest: &Forest<'_>) -> usize {
     forest.tree_count().max(1)
 }
@@ -104,28 +105,28 @@ fn write_trees(
 ) {
     // Convert outputs to XGBoost's unit: the label's unit for regression, the log rate for counts.
     let baseline: f64 = forest.baseline().iter().map(|rate| f64::from(*rate)).sum();
-    let (output_scale, mean) = match (scale, &data.label.values) {
-        // For time to event, the log of the cumulative hazard at the end of the last interval.
+    let (output_scale, output_offset) = match (scale, &data.label.values) {
+        // For a time-to-event model, the output is the log of the cumulative hazard at the end of the last interval.
         _ if data.label.duration.is_some() => (1.0, baseline.ln() as f32),
         (Some(scale), LabelValues::Count { .. }) => (1.0, scale.prediction(0.0, None).ln() as f32),
         (Some(scale), _) => (scale.unit as f32, scale.mean as f32),
         (None, _) => (1.0, 0.0),
     };
     let outputs = context.outputs;
-    for number in 0..rounds(forest) {
+    for round in 0..rounds(forest) {
         let (splits, leaves) =
-            if number < forest.tree_count() { forest.tree(number) } else { (Vec::new(), &[][..]) };
-        let (tree, weight) = (Tree::new(splits, leaves, context), forest.weight(number));
+            if round < forest.tree_count() { forest.tree(round) } else { (Vec::new(), &[][..]) };
+        let (tree, weight) = (Tree::new(splits, leaves, context), forest.weight(round));
         for output in 0..outputs {
             // The intercept is folded into the first tree of each output.
             let intercept =
-                if number == 0 { mean + output_scale * forest.intercepts()[output] } else { 0.0 };
+                if round == 0 { output_offset + output_scale * forest.intercepts()[output] } else { 0.0 };
             let value = |leaf: usize| {
                 leaves
                     .get(leaf * outputs + output)
                     .map_or(intercept, |leaf| intercept + output_scale * weight * leaf)
             };
-            let id = number * outputs + output;
+            let id = round * outputs + output;
             file.push(if id == 0 { b'[' } else { b',' });
             // This cannot fail: numeric arrays always serialise, and writing to a `Vec` is infallible.
             _ = serde_json::to_writer(&mut *file, &tree.with_values(id, value));

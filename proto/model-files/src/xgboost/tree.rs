@@ -116,7 +116,7 @@ impl Tree {
         Self { nodes: builder.nodes, structure }
     }
 
-    /// The tree of one output, whose leaves have these values.
+    /// Returns the tree of one output. `value` maps a leaf's index in the oblivious tree to its value.
     pub(super) fn with_values(&self, id: usize, value: impl Fn(usize) -> f32) -> OutputTree<'_> {
         let count = self.nodes.len();
         let (mut means, mut gains) = (vec![0.0f32; count], vec![0.0f32; count]);
@@ -141,7 +141,8 @@ impl Tree {
 }
 
 impl Level {
-    /// Appends the codes of a category's split to `codes`.
+    /// Converts a split to a level. For a categorical split, appends the category codes that go right in XGBoost to
+    /// `codes`.
     fn new(mut split: Split, bit: usize, context: &Context<'_>, codes: &mut Vec<usize>) -> Self {
         let (column, missing) = (split.column, split.right.len() - 1);
         let (mut test, mut is_swapped) =
@@ -275,7 +276,8 @@ mod tests {
     use super::super::column::Inputs;
     use super::*;
 
-    /// Covers, gains and means of a tree over one category whose values have the shares 0.5, 0.2 and 0.2.
+    /// Covers, gains and means of a tree over one categorical column. Its values "a", "b" and "c" have the shares 0.5,
+    /// 0.2 and 0.2, and missing values have 0.1. `sides` gives, for each level, which of these four go right.
     fn expanded(sides: &[[bool; 4]], leaves: &[f32]) -> [Vec<f32>; 3] {
         let values = ["a", "b", "c"].map(str::to_owned).to_vec();
         let features = vec![FeatureSpec::Category { column: "k".into(), values }];

@@ -16,7 +16,7 @@ use crate::legacy;
 pub struct Line {
     /// The verdict for this criterion.
     pub verdict: Verdict,
-    /// The metric, the two extreme groups, their gap and the allowed gap.
+    /// The metric, the groups with its highest and lowest value, their gap and the allowed gap.
     pub text: String,
     /// Advice for resolving an inconclusive verdict.
     pub remedy: Option<String>,

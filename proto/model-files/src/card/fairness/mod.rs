@@ -30,8 +30,8 @@ pub struct Fairness {
     /// Probability from which a record is predicted positive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub threshold: Option<f64>,
-    /// Each agency's estimated effect on the gap; absent if not requested or not computable. Never included in a model
-    /// card, because it names agencies.
+    /// Each agency's estimated effect on the gap between groups; absent if not requested or not computable. Never
+    /// included in a model card, because it names agencies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attribution: Option<Attribution>,
     /// The waiver for a model that did not pass, if one was granted.

@@ -13,7 +13,8 @@ use super::lines::verdict_name;
 use super::{Fairness, Line};
 
 impl Fairness {
-    /// Returns the model card's section. Verdicts are not emphasised, because stored cards are compared with this text.
+    /// Returns the model card's section. The verdicts of individual criteria are not bold, because stored cards are
+    /// compared with this text.
     pub(in crate::card) fn card_section(&self, wording: Wording) -> Section {
         self.groups_section(true, wording, str::to_owned)
     }
@@ -61,7 +62,7 @@ impl fmt::Display for Fairness {
     }
 }
 
-/// Draws one bar chart per distinct metric and group column in the gate.
+/// Draws one bar chart per distinct metric and group column in the gate. Returns (title, HTML) pairs.
 fn bar_charts(checked: &GateResult) -> Vec<(String, String)> {
     let mut charts: Vec<(String, String)> = Vec::new();
     for GateSpec { metric, by, .. } in checked.lines.iter().map(|line| &line.line) {
@@ -74,7 +75,7 @@ fn bar_charts(checked: &GateResult) -> Vec<(String, String)> {
             Some(Bar { name, value, low, high })
         });
         let groups: Vec<Bar<'_>> = known.collect();
-        if groups.is_empty() || charts.iter().any(|(known, _)| *known == label) {
+        if groups.is_empty() || charts.iter().any(|(title, _)| *title == label) {
             continue;
         }
         let drawing = bars(&format!("groups-{}", charts.len()), &label, &groups);

@@ -57,7 +57,7 @@ impl Fairness {
         self.attribution.as_ref().map(build_attribution_table)
     }
 
-    /// Explains the attribution table and its limitations.
+    /// Returns two paragraphs: the introduction to the attribution table, and its limitations.
     pub(super) fn attribution_explanation(&self) -> Option<[String; 2]> {
         let Attribution { groups: [high, low], label, is_ranked_only, .. } =
             self.attribution.as_ref()?;

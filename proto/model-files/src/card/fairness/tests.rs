@@ -25,7 +25,8 @@ fn job_with_groups(women: &str, men: &str) -> Job {
     Job::new(manifest(&text)).unwrap()
 }
 
-/// The final state for the given true positive rates of women and men and the given records per group.
+/// The final state for the given true positive rates of women and men (in that order). Each group has `records`
+/// positive and `records` negative records.
 fn final_state(job: &Job, true_positive_rate: [f64; 2], records: f64) -> ModelState {
     let (cells, mut state) = (Cells::from_spec(job.spec()), job.initial_state());
     while let Some(planned) = job.plan().next(&state) {
@@ -72,6 +73,7 @@ fn text_describes_each_verdict() {
     assert!(first.verdict().is_none() && !first.may_release());
     assert!(first.to_string().contains("NEVER COMPARED"), "{first}");
     for (true_positive_rate, records, verdict, expected_text) in [
+        // The true positive rates are those of women and men.
         ([0.70, 0.72], 10_000.0, Verdict::Pass, "at most 0.1: PASS"),
         ([0.50, 0.80], 10_000.0, Verdict::Fail, "male 0.800, female 0.500; difference 0.300 ("),
         ([0.65, 0.74], 10_000.0, Verdict::Inconclusive, "times as many held-out records"),

@@ -182,6 +182,7 @@ fn each_file_that_is_changed_missing_added_or_swapped_is_named() {
 fn inconsistent_release_is_refused_despite_valid_signatures() {
     let (golden, key) = (golden(), FreshSigner::new());
     let release = release(&golden, &key);
+    // Replaces or adds one file, signs the release again and returns the findings.
     let signed = |name: &str, content: Vec<u8>| {
         let mut files = release.clone();
         files.insert(name.to_owned(), content);
@@ -250,7 +251,7 @@ fn inconsistent_release_is_refused_despite_valid_signatures() {
     );
 }
 
-/// Another version may word its documents differently, but they must have the same subject.
+/// Another version may word its documents differently, but they must name the same model, job and datasets.
 #[test]
 fn documents_of_another_version_must_name_the_same_subject() {
     let (golden, key) = (golden(), FreshSigner::new());
@@ -258,6 +259,7 @@ fn documents_of_another_version_must_name_the_same_subject() {
     let lineage: Lineage = read(&files, LINEAGE);
     let mut statement = in_toto::statement(&lineage, &sha256(&files[MODEL]), RELEASED_AT);
     *statement.pointer_mut(in_toto::VERSION_POINTER).unwrap() = json!("0");
+    // Replaces one file, signs the release again and returns the findings. The changes accumulate.
     let mut put = |name: &str, text: String| {
         files.insert(name.to_owned(), text.into_bytes());
         files.remove(SIGNATURE);
@@ -274,6 +276,7 @@ fn documents_of_another_version_must_name_the_same_subject() {
     let found = put(PROV, prov.replace("va/flights", "va/trains"));
     let expected_message = "prov.json: does not mention va/flights#";
     assert!(matches!(&found[..], [item] if item.starts_with(expected_message)), "{found:?}");
+    // The reworded card is accepted: the one finding is still the one about `prov.json`.
     assert_eq!(put(card::MARKDOWN, "Other words.".into()).len(), 1);
 }
 

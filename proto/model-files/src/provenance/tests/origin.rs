@@ -22,6 +22,8 @@ fn job(change: impl FnOnce(&mut Manifest)) -> Job {
     Job::new(manifest).unwrap()
 }
 
+/// Returns a dataset card as canonical JSON. The tests' terms of use are `GRU` (general research use), `HMB` (health,
+/// medical or biomedical research) and `NCU` (no commercial use).
 fn card(agency: &str, terms: &str, marking: &str) -> String {
     let text = format!(
         "title = \"T\"\ndescription = \"D\"\nmarking = {marking:?}\ncontact = {{ name = \"N\", email = \"a@b.c\" }}\n\
@@ -224,9 +226,9 @@ fn card_lists_each_withdrawal_date_once() {
 /// If the model card may not name agencies, no other document identifies them, by name or by linkable details.
 #[test]
 fn release_names_agencies_only_if_the_job_permits_it() {
-    for names in [false, true] {
+    for may_name_agencies in [false, true] {
         let job = job(|manifest| {
-            manifest.spec.card.get_or_insert_default().name_agencies = names;
+            manifest.spec.card.get_or_insert_default().name_agencies = may_name_agencies;
         });
         let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
         let source = |agency: usize, terms: &str, marking: &str| {
@@ -239,10 +241,10 @@ fn release_names_agencies_only_if_the_job_permits_it() {
         ];
         let withdrawals = BTreeMap::from([("north".to_owned(), "2026-12-05".to_owned())]);
         let lineage = Lineage::from_rounds(&job, 1, &rounds, &sources, &withdrawals, None).unwrap();
-        let page = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
+        let model_card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
         let model = vec![(MODEL.to_owned(), golden()[MODEL].clone())];
         let files =
-            release_files(&lineage, &page, model, &FreshSigner::new(), RELEASED_AT).unwrap();
+            release_files(&lineage, &model_card, model, &FreshSigner::new(), RELEASED_AT).unwrap();
         let mut files: Files = files.into_iter().collect();
         let envelope: Value = read(&files, IN_TOTO);
         let statement = STANDARD.decode(envelope["payload"].as_str().unwrap()).unwrap();
@@ -250,7 +252,7 @@ fn release_names_agencies_only_if_the_job_permits_it() {
         for name in [LINEAGE, IN_TOTO, PROV, BOM] {
             let text = String::from_utf8_lossy(&files[name]);
             for part in ["north", "51c0e7aa"] {
-                assert_eq!(text.contains(part), names, "{name}, {part}: {text}");
+                assert_eq!(text.contains(part), may_name_agencies, "{name}, {part}: {text}");
             }
             for part in ["HMB", "NCU", "CUI", "2026-12-05"] {
                 assert!(text.contains(part), "{name}, {part}: {text}");
@@ -260,7 +262,7 @@ fn release_names_agencies_only_if_the_job_permits_it() {
         assert_eq!(released.clone().into_released(), released);
         assert_eq!(released.terms, released.inherited_terms(&released.earlier));
         let text = released.to_string();
-        assert_eq!(text.contains("4 agencies  -     -        1 of 1 rounds"), !names, "{text}");
+        assert_eq!(text.contains("4 agencies  -     -        1 of 1 rounds"), !may_name_agencies, "{text}");
     }
 }
 
