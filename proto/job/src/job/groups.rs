@@ -27,21 +27,21 @@ impl Scores {
 }
 
 impl Job {
-    /// Returns the fairness gate's result; `None` if that round has not run.
+    /// Returns the fairness gate's result; `None` if the fairness round has not run.
     #[must_use]
     pub fn fairness(&self, state: &ModelState) -> Option<GateResult> {
         let (gate, sums) = self.plan().gate.as_ref().zip(state.kept_sums.as_ref())?;
         Some(gate.evaluate(sums.first()?, self.wording()))
     }
 
-    /// Returns the attribution; `None` if that round has not run or has no usable result.
+    /// Returns the attribution; `None` if the attribution round has not run or has no usable result.
     #[must_use]
     pub fn attribution(&self, state: &ModelState) -> Option<Attribution> {
         Attribution::from_state(self.spec(), self.plan(), state)
     }
 
     /// Returns the noisy mean [score](Scores::score) and count of all agencies' records; `None` if [`Job::attribution`]
-    /// is.
+    /// returns `None`.
     ///
     /// An agency uses this to inspect its own records. Their scores minus this mean, divided by the other agencies'
     /// share of all records, add up to the agency's attributed change.

@@ -21,6 +21,7 @@ impl Job {
         let Some((operation, source)) = plan.evaluation().zip(self.evaluation_source()) else {
             return Vec::new();
         };
+        // With this z-score, the confidence intervals hold for all of the job's evaluations simultaneously.
         let simultaneous_z = z_score(plan.schedule.evaluations);
         let point = |(round, lanes): (u32, &[u8])| {
             let values = decode_sum(operation, lanes).unwrap_or_default();
@@ -61,6 +62,7 @@ impl Job {
     #[must_use]
     pub fn evaluation_source(&self) -> Option<SumProperties> {
         let (spec, operation) = (self.spec(), self.plan.evaluation()?);
+        // The largest total that one privacy unit can add to the counts.
         let weight = match operation.unit {
             // Clipping bounds a privacy unit's L2 norm by `sqrt(2)`, so by the Cauchy-Schwarz inequality its counts
             // add up to at most `sqrt(2 * vector_len)`.

@@ -69,7 +69,8 @@ impl Job {
         &self.manifest
     }
 
-    /// Returns the wording of the job's model card, privacy statement and fairness explanations.
+    /// Returns which wording, standard or legacy, is used for the job's model card, privacy statement and fairness
+    /// explanations.
     #[must_use]
     pub fn wording(&self) -> Wording {
         if self.manifest().version >= Version::THIRTEEN.number() {

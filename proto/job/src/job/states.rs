@@ -9,7 +9,7 @@ use crate::plan::Plan;
 use crate::spec::TrainingSpec;
 
 impl Job {
-    /// The state that the job's seed gives: see [`Plan::initial_state`].
+    /// Returns the initial state, which is derived from the job's seed: see [`Plan::initial_state`].
     #[must_use]
     pub fn initial_state(&self) -> ModelState {
         self.plan.initial_state(&self.spec().training)
@@ -21,7 +21,7 @@ impl Job {
         self.plan.state_bytes(&self.spec().training)
     }
 
-    /// Reads a state with the certificate that a quorum of the job's agencies has signed for it.
+    /// Decodes a state and verifies the certificate that a quorum of the job's agencies has signed for it.
     ///
     /// # Errors
     /// If the state is impossible for this job, or the certificate is invalid or belongs to another state.
@@ -66,6 +66,7 @@ impl Plan {
     #[must_use]
     pub fn state_bytes(&self, training: &TrainingSpec) -> (usize, usize) {
         let parameters = self.layout.total();
+        // A state always has parameters and momentum. The third vector is a second moment or a control variate.
         let has_third_vector = optional_vectors(training) != (false, false);
         let min_bytes = fixed_len(parameters, has_third_vector, self.numeric_features);
         // A state may also hold an adaptive clip factor, the evaluation history, and the sums of fairness or analysis
@@ -90,9 +91,9 @@ impl Plan {
     /// If no state of this job has such a shape.
     pub fn read_state(&self, bytes: &[u8]) -> Result<ModelState, StateError> {
         let periodic = self.evaluation().filter(|_| self.rules.is_some());
-        let sum = periodic.map_or(0, |evaluation| evaluation.vector_len as usize);
+        let evaluation_sum_len = periodic.map_or(0, |evaluation| evaluation.vector_len as usize);
         let (parameters, sum_lengths) = (self.layout.total(), self.stored_sum_lengths());
-        ModelState::decode(bytes, parameters, self.numeric_features, sum, &sum_lengths)
+        ModelState::decode(bytes, parameters, self.numeric_features, evaluation_sum_len, &sum_lengths)
     }
 }
 

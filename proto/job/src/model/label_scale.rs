@@ -2,7 +2,8 @@
 //!
 //! Normalised labels make learning speed and signal-to-noise ratio independent of the label's unit. A number is
 //! standardised. A count is divided by a multiple of its mean or standard deviation, whichever is larger. The
-//! statistics round estimates both, as for standardised features. An output of 0 means the mean, or the mean rate.
+//! statistics round estimates both, as for standardised features. A model output of 0 predicts the label's mean or, for
+//! counts with an exposure, the mean rate.
 //!
 //! This module uses the platform's `exp` and `ln`, so no value that parties must agree on may depend on it.
 
@@ -18,10 +19,10 @@ const DEVIATIONS_PER_UNIT: f64 = 4.0;
 /// Cap on the assumed standard deviation of log exposures.
 const MAX_LOG_EXPOSURE_SD: f64 = 2.0;
 
-/// Maximum label values per record: a count and its offset.
+/// Maximum number of training targets per record: a count and its Poisson offset.
 pub const MAX_LABELS: usize = 2;
 
-/// Maps label cells into `[-1, 1]` using only public bounds.
+/// Maps label cells (a record's label and its exposure, if any) into `[-1, 1]` using only public bounds.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum LabelRange {
     /// A number within bounds.
@@ -44,13 +45,13 @@ pub enum LabelRange {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LabelScale {
     range: LabelRange,
-    /// The prediction for an output of 0, in the table's unit; for counts, at the typical exposure.
+    /// The prediction for an output of 0, in the label's original unit; for counts, at the typical exposure.
     pub mean: f64,
     /// The divisor that converts a label to a training target, in the label's original unit.
     pub unit: f64,
     /// Mean log exposure, which defines the typical exposure.
     mean_log_exposure: f64,
-    /// Standard deviation of the label, in the table's unit.
+    /// Standard deviation of the label, in its original unit.
     pub deviation: f64,
     /// Log ratio of the mean exposure to the typical exposure.
     log_mean_excess: f64,
@@ -59,7 +60,7 @@ pub struct LabelScale {
 /// The error of one prediction.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct PredictionError {
-    /// The absolute error, in the table's unit.
+    /// The absolute error, in the label's original unit.
     pub absolute: f64,
     /// The squared error for a number, or the Poisson deviance for a count.
     pub loss: f64,
@@ -104,7 +105,7 @@ impl LabelRange {
         }
     }
 
-    /// Converts a scaled cell back to the table's unit.
+    /// Converts a scaled cell back to the label's original unit.
     #[must_use]
     pub fn value(self, scaled: f32) -> f64 {
         match self {
@@ -138,6 +139,7 @@ impl LabelRange {
     /// Returns the scale from the statistics round's estimates, or from the bounds if there was no such round.
     #[must_use]
     pub fn scale(self, norm: &Normalisation) -> LabelScale {
+        // The label's statistics come last, after those of the features.
         let first = norm.mean.len().saturating_sub(self.cells());
         let value_or = |values: &[f32], at: usize, default: f64| {
             values.get(at).map_or(default, |value| f64::from(*value))
@@ -219,7 +221,7 @@ impl LabelScale {
         self.prediction(-self.log_mean_excess as f32, exposure)
     }
 
-    /// Returns the error of a prediction; both arguments are in the table's unit.
+    /// Returns the error of a prediction; both arguments are in the label's original unit.
     #[must_use]
     pub fn error(&self, prediction: f64, label: f64) -> PredictionError {
         let absolute = (prediction - label).abs();
@@ -247,8 +249,8 @@ impl LabelScale {
             + log_exposure.map_or(0.0, |exposure| exposure - self.mean_log_exposure)
     }
 
-    /// Converts a model output to the table's unit: a number within its bounds, or the expected count for the exposure
-    /// (1 by default). NaN if the model is not finite.
+    /// Converts a model output to the label's original unit: a number within its bounds, or the expected count for the
+    /// exposure (1 by default). Returns NaN if a numeric label's output is NaN.
     #[must_use]
     pub fn prediction(&self, output: f32, exposure: Option<f64>) -> f64 {
         let output = f64::from(output);
@@ -312,7 +314,7 @@ mod tests {
         let scaled = [3.0, 50.0, -1.0, 2.5].map(|value| range.scaled(value));
         assert_eq!(scaled, [Some(0.075), Some(1.0), None, None]);
         assert!([0.0, -1.0, f64::NAN].iter().all(|e| LabelRange::scaled_exposure(*e).is_none()));
-        // Two visits in 30 days on average, deviation 2.
+        // Two visits in 30 days on average, with a standard deviation of 2.
         let month = LabelRange::scaled_exposure(30.0).unwrap();
         let norm = norm(&[0.05, month], &[20.0, 9.0]);
         let scale = range.scale(&norm);

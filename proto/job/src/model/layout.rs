@@ -1,7 +1,8 @@
-//! The model's parameters as one flat vector: which tensor lives where, and the initial values.
+//! The model's parameters as one flat vector: each tensor's offset and initial values.
 //!
 //! Names follow PyTorch (`layers.0.weight` is `[out, in]`, row major) and, for transformers, Hugging Face's models, so
-//! that the released safetensors file means the same elsewhere. This module is independent of tensor libraries.
+//! that those libraries interpret the released safetensors file correctly. This module is independent of tensor
+//! libraries.
 
 /// Maximum number of model parameters: one gigabyte of f32, well within a u32 index.
 pub const MAX_PARAMETERS: u64 = 1 << 28;
@@ -15,7 +16,7 @@ pub struct TensorSpec {
     pub shape: Vec<usize>,
     /// First index in the flat vector.
     pub offset: usize,
-    /// Inputs of the layer, for the initial scale.
+    /// The layer's number of inputs, which determines the range of `Initial::Uniform`.
     pub fan_in: usize,
     /// The initial values.
     pub initial: Initial,
@@ -26,7 +27,7 @@ pub struct TensorSpec {
 pub enum Initial {
     /// Uniform in `+-1/sqrt(fan_in)`.
     Uniform,
-    /// Uniform between minus and plus this.
+    /// Uniform in `+-bound`, for the given bound.
     UniformWithin(f64),
     /// Normal around 0 with this standard deviation.
     Normal(f64),
@@ -103,7 +104,7 @@ impl ParameterLayout {
         &self.tensors
     }
 
-    /// Number of parameters d.
+    /// Returns the total number of parameters.
     pub fn total(&self) -> usize {
         self.total
     }
@@ -175,6 +176,7 @@ mod tests {
         assert_eq!(a, layout.initial_parameters(7));
         assert_ne!(a, layout.initial_parameters(8));
         assert_eq!(a.len(), layout.total());
+        // The first layer has 9 * 5 weights, each within `1 / sqrt(9)` of 0.
         assert!(a[..45].iter().all(|v| v.abs() <= 1.0 / 3.0));
     }
     /// All parties must start from identical bits. The expected first values come from a Python implementation.
@@ -202,7 +204,7 @@ mod tests {
         assert!(parts[0].iter().all(|v| v.abs() <= 0.25));
         let (mean, square) = moments(parts[1]);
         assert!(near(mean, 0.0, 0.08) && near(square, 4.0, 0.25), "{mean} {square}");
-        // Beyond two standard deviations are 4.5 % of a normal distribution.
+        // About 4.5 % of a normal distribution lies beyond two standard deviations.
         let tail_fraction = parts[1].iter().filter(|v| v.abs() > 4.0).count() as f64 / 9900.0;
         assert!(near(tail_fraction, 0.0455, 0.01), "{tail_fraction}");
         assert!(parts[2].iter().all(|v| *v == -0.1));

@@ -158,7 +158,7 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     }
     let has_shared =
         Personal::new(&full, entries).is_some_and(|personal| personal.shared.total() > 0);
-    let problem = "is the whole model: nothing would be shared, and every agency would train alone";
+    let problem = "selects every tensor: nothing would be shared, and every agency would train alone";
     require(has_shared, FIELD, problem)
 }
 
@@ -255,7 +255,7 @@ mod tests {
         let personal = plan.personal.unwrap();
         let full: Vec<f32> = (0..personal.full().total()).map(|i| i as f32).collect();
         let (shared, personalised) = personal.split(&full).unwrap();
-        // Tensors one after the other: 12 weights, 4 biases, 4 weights, 1 bias.
+        // The tensors have, in order, 12 weights, 4 biases, 4 weights, 1 bias.
         assert_eq!(personalised, (12..20).map(|i| i as f32).collect::<Vec<_>>());
         assert_eq!(shared[11..], [11.0, 20.0]);
         assert_eq!(personal.join(&shared, &personalised).unwrap(), full);

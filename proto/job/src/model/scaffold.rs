@@ -8,9 +8,9 @@
 //!
 //! **Only the model update is transmitted.** As in the paper every agency takes the same number K of steps, so the
 //! change of c_i is a public multiple of the change of the model, less c, so every party can compute c from the sum of
-//! the model updates. If agencies took steps by the size of their tables, the changes of c_i would be weighted by
-//! 1/K_i, and a second sum with other weights reveals what one sum hides: with K of (10, 10, 1), ten times the second
-//! sum less the first is nine times the third agency's vector.
+//! the model updates. If each agency's step count K_i depended on the size of its table, the changes of c_i would be
+//! weighted by 1/K_i and would need a second sum. Two differently weighted sums can reveal a single agency's vector:
+//! with K of (10, 10, 1), ten times the second sum less the first is nine times the third agency's vector.
 
 use crate::spec::{LocalSpec, OptimiserKind, PrivacyMode, SpecError, TrainingSpec, require};
 
@@ -81,7 +81,7 @@ pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), Sp
     let last_rate = total_step_size(1, &local, training.rounds.saturating_sub(1));
     let problem = format!(
         "with scaffold the agencies' learning rate must still be at least {MIN_LEARNING_RATE:e} in the \
-         last round: raise it or take fewer rounds"
+         last round: raise this setting or use fewer rounds"
     );
     require(last_rate >= MIN_LEARNING_RATE, "training.local.decay", problem)?;
     let server_problem = "scaffold requires the server to take the plain mean of the model updates: leave out this setting or scaffold";
@@ -136,7 +136,7 @@ pub(crate) mod tests {
 
     /// A worked example with five agencies, two of which drop out.
     #[test]
-    fn model_and_control_variate_move_by_a_share_of_all_agencies() {
+    fn model_and_control_updates_average_over_all_agencies_including_dropouts() {
         let job = tests::job(&job());
         let plan = job.plan();
         let d = plan.layout.total();
@@ -180,7 +180,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_control_variate_travels_with_the_state_and_is_signed() {
+    fn control_variate_is_encoded_and_hashed_with_the_state() {
         let job = tests::job(&job());
         let (d, features) = (job.plan().layout.total(), job.plan().numeric_features);
         let mut state = job.initial_state();

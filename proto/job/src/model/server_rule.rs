@@ -33,7 +33,7 @@ pub struct ServerRule {
     /// Decay of the first moment, in `[0, 1)`.
     #[serde(default = "default_beta1")]
     pub beta1: f32,
-    /// Decay of the second moment, in `[0, 1)`; adagrad has none.
+    /// Decay of the second moment, in `[0, 1)`; rule `adagrad` ignores it.
     #[serde(default = "default_beta2")]
     pub beta2: f32,
     /// Degree of adaptivity: the constant added to the square root of the second moment.
@@ -52,7 +52,7 @@ fn default_tau() -> f32 {
 }
 
 impl ServerRule {
-    /// Checks every bound; fields are named within the section.
+    /// Checks that each hyperparameter is in range. Errors name the field without the prefix `training.server`.
     pub(crate) fn validate(&self) -> Result<(), SpecError> {
         require((0.0..1.0).contains(&self.beta1), "beta1", "must be in [0, 1)")?;
         require((0.0..1.0).contains(&self.beta2), "beta2", "must be in [0, 1)")?;
@@ -95,7 +95,7 @@ mod tests {
         ServerRule { rule, beta1: 0.5, beta2: 0.75, tau: 0.5 }
     }
 
-    /// One step by hand: m = 0.5 * 2 = 1, p = -rate * 1 / (sqrt(v) + 0.5).
+    /// A worked example of one step: m = 0.5 * 2 = 1, p = -rate * 1 / (sqrt(v) + 0.5).
     #[test]
     fn first_steps_are_those_of_the_paper() {
         for (kind, v) in [

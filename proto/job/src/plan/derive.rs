@@ -15,12 +15,12 @@ use crate::spec::{JobSpec, MAX_ATTEMPTS, PrivacyMode, SecureAggregationSpec, Spe
 use crate::version::Version;
 
 impl Plan {
-    /// Derives the plan that the newest version would give a job that has no manifest yet. `declared` holds the
-    /// agencies' record counts in the job's order, and `is_continuation` whether it continues another job's model.
+    /// Derives the plan that the newest manifest version would give a job that has no manifest yet. `declared` holds
+    /// the agencies' record counts in the job's order, and `is_continuation` whether it continues another job's model.
     ///
     /// # Errors
-    /// When the specification is out of bounds or the numbers do not fit together; the message names the section of
-    /// the specification to change.
+    /// When the specification is out of bounds or its settings and record counts are inconsistent; the message names
+    /// the section of the specification to change.
     pub fn expected(
         spec: &JobSpec,
         declared: &[u64],

@@ -34,15 +34,16 @@ use crate::spec::TrainingSpec;
 pub const MAX_RECORDS_PER_NODE: u64 = 50 << 20;
 
 /// Maximum text windows per node and job: the limit up to which [`FLOAT_ERROR`] holds. A job chooses the window size,
-/// and truncation at the limit would depend on all earlier texts, so no realistic dataset may come close.
+/// and truncation at the limit would depend on all earlier texts, so the limit must be far above the size of any
+/// realistic dataset.
 pub const MAX_WINDOWS_PER_NODE: u64 = 1 << 24;
 
-/// Bound eta on how much floating-point error in a node's sum can increase the sensitivity, relative to
-/// the clip norm. Per-record gradients are exact inputs here; their weighted sum of at most
-/// m = 2^20 terms is taken in f64, whose error is at most gamma_m * sum |x_i| <= gamma_m * m * C on
-/// either of two neighbouring inputs (Higham, Accuracy and Stability, section 4.2), so
-/// eta = 2 m gamma_m with gamma_m = m u / (1 - m u) and u = 2^-53: 2.44e-4, rounded up. Nodes sum in groups, which is
-/// within the same bound for [`MAX_RECORDS_PER_NODE`] (`training/src/numerics/float_error.rs`).
+/// Bound eta on how much floating-point error in a node's sum can increase the sensitivity, relative to the clip norm
+/// C. Per-record gradients are exact inputs here; their weighted sum of at most m = 2^20 terms is taken in f64, whose
+/// error is at most gamma_m * sum |x_i| <= gamma_m * m * C on either of two neighbouring inputs (Higham, Accuracy and
+/// Stability, section 4.2), so eta = 2 m gamma_m with gamma_m = m u / (1 - m u) and u = 2^-53: 2.44e-4, rounded up.
+/// Nodes sum in groups, which keeps the error within the same bound up to [`MAX_RECORDS_PER_NODE`]
+/// (`training/src/numerics/float_error.rs`).
 pub const FLOAT_ERROR: f64 = 2.5e-4;
 
 /// The plan of a job.
@@ -71,7 +72,7 @@ pub struct Plan {
     pub gate: Option<Gate>,
     /// Whether the job is a statistical analysis, whose state keeps the sum of every round.
     pub is_analysis: bool,
-    /// Number of secure rounds in all; fewer run where the job stops early.
+    /// Total number of planned rounds. Fewer run if the job stops early.
     pub rounds: u32,
     /// Maximum number of attempts per round.
     pub max_attempts: u16,
@@ -196,7 +197,7 @@ impl Plan {
     /// Epsilon of the whole job if every attempt is used; `None` without noise.
     ///
     /// # Errors
-    /// From the accountant.
+    /// If the privacy accountant fails.
     pub fn epsilon(&self) -> Result<Option<Epsilon>, PlanError> {
         Ok(self.privacy.as_ref().map(JobPrivacy::epsilon).transpose()?)
     }

@@ -26,21 +26,21 @@ pub struct OperationPlan {
     /// The parameters of sampling, clipping, fixed-point encoding and noise.
     #[serde(flatten)]
     pub mechanism: Mechanism,
-    /// The largest declared record count, for which clamp and lanes are sized. Without noise, a node omits any further
-    /// records.
+    /// The largest declared record count, for which the per-coordinate clamp and the lane width are sized. Without
+    /// noise, a node omits any further records.
     pub max_records: u64,
     /// Fraction of the privacy units that is held out. Training excludes them, and evaluation uses only them.
     #[serde(skip_serializing_if = "is_default")]
     pub holdout: f64,
-    /// Whether evaluation counts each person once, as the mean of their records. Otherwise the records count up to the
-    /// clip norm, which gives more weight to a person whose records differ.
+    /// Whether evaluation counts each person once, as the mean of their records. Otherwise a person's records are
+    /// summed and clipped to the clip norm, which gives more weight to a person whose records differ.
     #[serde(skip_serializing_if = "is_default")]
     pub counts_once: bool,
     /// The privacy unit that is clipped: a record, a person's records, or the agency's whole contribution.
     pub unit: Unit,
     /// The local training settings, if agencies send model updates.
     pub local: Option<LocalSpec>,
-    /// With SCAFFOLD, the steps K that every agency takes in a round; absent without.
+    /// With SCAFFOLD, the number K of local steps that every agency takes in a round; otherwise absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_steps: Option<u32>,
     /// The personalised tensors, in rounds that use the model; absent if all are shared.
@@ -56,7 +56,8 @@ pub struct OperationPlan {
     /// The manifest version, which the job's hash covers.
     #[serde(skip)]
     pub version: Version,
-    /// Attempts that may be charged over the whole job, every spare one included. The job's hash covers them.
+    /// Number of attempts that may be charged over the whole job, including spare attempts. It is derived from values
+    /// that the job's hash covers.
     #[serde(skip)]
     pub attempts: u32,
 }
@@ -100,7 +101,7 @@ impl OperationPlan {
         self.mechanism.encoding().count_scale
     }
 
-    /// Bound of a node's coordinate before noise, in integer units.
+    /// Returns the bound, in integer units, to which a node clamps each coordinate before it adds noise.
     #[must_use]
     pub fn clamp(&self) -> i64 {
         self.mechanism.encoding().clamp
@@ -149,7 +150,8 @@ impl OperationPlan {
     }
 
     /// Returns the random rotation of a round (counted from 0). Compact encoding rotates each vector before rounding
-    /// and inverts the rotation on the sum. A trailing count is not rotated.
+    /// and inverts the rotation on the sum. With adaptive clipping, the last coordinate counts unclipped privacy units
+    /// and is not rotated.
     #[must_use]
     pub fn rotation(&self, round: u32) -> Option<Rotation> {
         let key = self.rotation_key?;
@@ -167,7 +169,7 @@ impl OperationPlan {
         Some(scaffold::total_step_size(steps, &local, training_round))
     }
 
-    /// Signed integers as lanes of a vector.
+    /// Encodes signed integers as lanes.
     #[must_use]
     pub fn to_lanes(&self, values: &[i64]) -> Lanes {
         if self.lanes().is_narrow() {
@@ -183,7 +185,7 @@ impl OperationPlan {
         self.to_lanes(&vec![0; self.vector_len as usize])
     }
 
-    /// The signed integers in the lanes of a sum.
+    /// Decodes the lanes of a sum into signed integers.
     #[must_use]
     pub fn from_lanes(&self, sum: &Lanes) -> Vec<i64> {
         match sum {
@@ -207,13 +209,13 @@ impl OperationPlan {
         remarks
     }
 
-    /// A published sum as it is stored: packed lanes.
+    /// Packs the lanes of a published sum into the bytes that are stored.
     #[must_use]
     pub fn pack(&self, sum: &Lanes) -> Vec<u8> {
         sum.pack(self.lanes())
     }
 
-    /// Reads what [`Self::pack`] wrote; `None` if it is not a vector of this length.
+    /// Reads what [`Self::pack`] wrote; `None` if the bytes do not encode `vector_len` lanes.
     #[must_use]
     pub fn unpack(&self, bytes: &[u8]) -> Option<Lanes> {
         Lanes::unpack(self.lanes(), self.vector_len as usize, bytes)

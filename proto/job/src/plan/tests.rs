@@ -221,7 +221,8 @@ fn version_1_job_hash_is_unchanged_by_newer_fields() {
     assert_eq!(hash, "5ddcfd98aec97bca39e652254a3144e23cf5538c02908af836942502548dd1a8");
 }
 
-/// Version 1 jobs keep their original plan, and the newest version meets its guarantees.
+/// Jobs of manifest version 1 keep their original thresholds and evaluation bins. Version 2 assumes at least one
+/// colluding agency, uses more bins, and requires all agencies to survive in mode `none`.
 #[test]
 fn a_version_keeps_its_thresholds_and_its_bins() {
     let text = JOB.replace(
@@ -230,7 +231,7 @@ fn a_version_keeps_its_thresholds_and_its_bins() {
     );
     let text = format!("{text}\n[evaluation]\nnoise_multiplier = 10.0\n");
     let none = text.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"");
-    for (text, version, corrupt, quorum, u_min, values) in [
+    for (text, version, corrupt, quorum, u_min, evaluation_len) in [
         (&text, 1, 0, 3, 3, 41),
         (&text, 2, 1, 4, 4, 81),
         (&none, 1, 0, 3, 3, 41),
@@ -239,7 +240,7 @@ fn a_version_keeps_its_thresholds_and_its_bins() {
         let job = Job::new(Manifest { version, ..manifest(text) }).unwrap();
         let (plan, t) = (job.plan(), job.plan().thresholds);
         assert_eq!((t.corrupt, t.quorum, t.u_min), (corrupt, quorum, u_min), "{version}");
-        assert_eq!(plan.evaluation().unwrap().vector_len, values);
+        assert_eq!(plan.evaluation().unwrap().vector_len, evaluation_len);
         assert_eq!(plan.max_attempts, if u_min == 5 { 16 } else { 3 });
     }
     assert_eq!(Some(Version::minimum_for(&manifest(&text).spec)), Version::new(2));

@@ -75,8 +75,7 @@ impl QuerySpec {
     }
 
     /// Describes the analysis for a data steward, or returns `None` for an SQL query. The last line states what leaves
-    /// the agency. Names and values
-    /// come from the researcher, so control characters are removed.
+    /// the agency. Column names and values come from the researcher, so control characters are removed.
     pub(super) fn describe_analysis(&self, agencies: &[String]) -> Option<Vec<String>> {
         let (analysis, context) = self.analysis_at(agencies)?;
         let shape = self.analysis_shape(agencies).ok().flatten()?;

@@ -53,22 +53,22 @@ impl QuerySpec {
         let noise_is_valid =
             (0.1..=1e6).contains(&self.noise_multiplier) || self.is_exact_analysis();
         errors.require(noise_is_valid, "noise_multiplier", "must be between 0.1 and 1e6");
-        errors.require(self.columns.len() <= MAX_COLUMNS, "columns", "a query may read at most 64");
+        errors.require(self.columns.len() <= MAX_COLUMNS, "columns", "a query may read at most 64 columns");
         for (name, column) in &self.columns {
             errors.check(column.validate(name));
         }
         if let Some(person) = &self.person {
             errors.check(check_name("person.column", &person.column));
-            let records = (1..=MAX_RECORDS_PER_PERSON).contains(&person.records)
+            let row_limit_is_valid = (1..=MAX_RECORDS_PER_PERSON).contains(&person.records)
                 || (self.is_exact_analysis() && person.records == u32::MAX);
-            errors.require(records, "person.records", "must be between 1 and 256");
+            errors.require(row_limit_is_valid, "person.records", "must be between 1 and 256");
         }
         let filters = self.tables.iter().filter_map(|tally| tally.filter.as_ref());
         let conditions: usize = self.filter.iter().chain(filters).map(Filter::size).sum();
         let measures: usize = self.tables.iter().map(|tally| tally.measures().count()).sum();
         // Stop here, because the remaining checks would be slow on so large a query.
         if conditions > MAX_CONDITIONS || measures > MAX_MEASURES {
-            let problem = "more than 1,000 conditions, or more than 1,000 sums per row";
+            let problem = "the query has more than 1,000 conditions, or more than 1,000 sums per row";
             errors.report("tables", problem);
             return errors.into_result();
         }
@@ -77,14 +77,14 @@ impl QuerySpec {
             errors.check(self.check_analysis(analysis));
             return errors.into_result();
         }
-        errors.require(self.groups.len() <= MAX_GROUPS, "groups", "a query may have at most 4");
+        errors.require(self.groups.len() <= MAX_GROUPS, "groups", "a query may have at most 4 grouping keys");
         for (index, key) in self.groups.iter().enumerate() {
             errors.check(key.validate(&format!("groups.{index}"), &self.columns));
         }
         errors.require(
             (1..=MAX_TABLES).contains(&self.tables.len()),
             "tables",
-            "a query must have between 1 and 16",
+            "a query must have between 1 and 16 tables of sums",
         );
         for (index, tally) in self.tables.iter().enumerate() {
             errors.check(tally.validate(&format!("tables.{index}"), self));
@@ -104,8 +104,8 @@ impl QuerySpec {
 
     fn check_answer(&self, layout: &Layout) -> Result<(), SpecError> {
         let (mut errors, answer) = (Mistakes::default(), &self.answer);
-        let columns = (1..=MAX_OUTPUTS).contains(&answer.columns.len());
-        errors.require(columns, "answer.columns", "an answer must have between 1 and 64");
+        let column_count_is_valid = (1..=MAX_OUTPUTS).contains(&answer.columns.len());
+        errors.require(column_count_is_valid, "answer.columns", "an answer must have between 1 and 64 columns");
         let formulas = answer.columns.iter().map(|output| &output.formula);
         let formulas = formulas.chain(answer.order.iter().map(|order| &order.formula));
         let formulas: Vec<&Formula> =
@@ -134,8 +134,8 @@ impl QuerySpec {
             let problem = "a formula is too deep, or reads a sum that no table has";
             errors.report("answer", problem);
         }
-        let depth = answer.having.as_ref().is_none_or(|having| having.depth() <= MAX_DEPTH);
-        errors.require(depth, "answer.having", "may be nested at most 20 levels deep");
+        let depth_is_valid = answer.having.as_ref().is_none_or(|having| having.depth() <= MAX_DEPTH);
+        errors.require(depth_is_valid, "answer.having", "may be nested at most 20 levels deep");
         errors.into_result()
     }
 }
@@ -277,7 +277,7 @@ fn is_number(field: &str, column: &str, columns: &Columns) -> Result<bool, SpecE
     match columns.get(column) {
         Some(column) => Ok(column.bounds().is_some()),
         None => {
-            Err(SpecError::new(field, format!("reads {column:?}, which columns does not list")))
+            Err(SpecError::new(field, format!("reads {column:?}, which `columns` does not list")))
         }
     }
 }
@@ -285,7 +285,7 @@ fn is_number(field: &str, column: &str, columns: &Columns) -> Result<bool, SpecE
 fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
     check_line(field, name, MAX_TEXT_BYTES)?;
     let fits = !name.is_empty() && name.trim() == name && name.len() <= MAX_TEXT_BYTES;
-    require(fits, field, "a name is 1 to 256 bytes without blanks around it")
+    require(fits, field, "a name must have 1 to 256 bytes and no leading or trailing whitespace")
 }
 
 fn check_filter(field: &str, filter: Option<&Filter>, columns: &Columns) -> Result<(), SpecError> {
@@ -295,7 +295,7 @@ fn check_filter(field: &str, filter: Option<&Filter>, columns: &Columns) -> Resu
     while let Some(part) = pending.pop() {
         pending.extend(part.parts());
         // The second value is whether the condition needs a numeric column; `None` if any column will do.
-        let (column, fits) = match part {
+        let (column, needs_number) = match part {
             Filter::All(_) | Filter::Any(_) | Filter::Not(_) => continue,
             Filter::Missing { column } => (column, None),
             Filter::Compare { column, to, .. } => {
@@ -312,7 +312,7 @@ fn check_filter(field: &str, filter: Option<&Filter>, columns: &Columns) -> Resu
         };
         match is_number(field, column, columns) {
             Ok(is_number) => {
-                let fits = fits.is_none_or(|numbers| numbers == is_number);
+                let fits = needs_number.is_none_or(|needed| needed == is_number);
                 errors.require(fits, field, "compares texts with numbers");
             }
             Err(error) => _ = errors.check(Err(error)),

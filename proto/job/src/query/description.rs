@@ -19,8 +19,8 @@ impl QuerySpec {
 
     /// Describes a query, with one line per table of sums and a final line on what leaves the agency.
     ///
-    /// The text is for data stewards, and all but its last line becomes the description in the signed manifest. "Taken
-    /// to lie in" means clamped.
+    /// The text is for data stewards, and all but its last line becomes the description in the signed manifest, so that
+    /// wording is fixed. "Taken to lie in" means clamped.
     pub fn describe_query(&self) -> Vec<String> {
         let rows = match &self.filter {
             Some(filter) => format!("rows where {}", self.describe_condition(filter)),
@@ -150,7 +150,7 @@ impl Person {
         let selection = if version.draws_rows_of_persons() {
             "drawn at random"
         } else {
-            "at agencies with older software the first in the table"
+            "taken in table order at agencies with older software"
         };
         format!("{rows}, {selection}")
     }
@@ -172,6 +172,7 @@ impl QuerySpec {
             parts.join(word)
         };
         match filter {
+            // "Anything is" means always true, and "nothing is" always false. Manifests contain this fixed wording.
             Filter::All(parts) if parts.is_empty() => "anything is".to_owned(),
             Filter::Any(parts) if parts.is_empty() => "nothing is".to_owned(),
             Filter::All(parts) => joined(parts, " and "),
@@ -262,9 +263,9 @@ mod tests {
                 QuerySpec { person: Some(person_with_limit(records)), ..spec() }.describe_query();
             assert!(description.last().unwrap().contains(expected_text), "{description:?}");
         }
-        let reader = [1, 5].map(|records| person_with_limit(records).describe(Version::NEWEST));
+        let descriptions = [1, 5].map(|records| person_with_limit(records).describe(Version::NEWEST));
         let expected = ["1 row of each person counts, ", "5 rows of each person count at most, "];
-        assert_eq!(reader, expected.map(|description| format!("{description}drawn at random")));
+        assert_eq!(descriptions, expected.map(|description| format!("{description}drawn at random")));
         // Under older manifest versions, it is unknown how each agency selected a person's rows.
         assert!(!person_with_limit(1).describe(Version::WITH_HEADROOM).contains("random"));
     }
@@ -289,6 +290,7 @@ mod tests {
     fn date_parts_are_described_as_dates() {
         let mut spec = by_port();
         let (column, part) = ("day".to_owned(), TimePart::Unit(TimeUnit::Month));
+        // Months are counted from January 1970, so 516 to 527 are the months of 2013.
         let months = Column::Time { column, part, min: 516.0, max: 527.0 };
         spec.columns.insert("month of day".into(), months);
         let (column, is) = ("month of day".to_owned(), Comparison::Less);

@@ -5,7 +5,7 @@
 /// Number of noise draws per sum.
 pub(super) const DRAWS: usize = 400;
 
-/// Share of the draws that lies outside of an interval at either end.
+/// Fraction of the draws that lies beyond each end of an interval.
 const TAIL: f64 = 0.025;
 
 /// Standard normal deviates, one from each of [`DRAWS`] equally likely strata, reshuffled for each sum (Latin hypercube

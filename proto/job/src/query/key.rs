@@ -49,7 +49,7 @@ pub enum Label {
     Truth(bool),
     /// A number, or the beginning of a band.
     Number(f64),
-    /// The cell is missing: SQL's NULL.
+    /// The column's value is missing: SQL's NULL.
     Missing,
     /// All values and groups that are not shown separately.
     Others,

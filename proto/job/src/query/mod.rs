@@ -83,7 +83,7 @@ pub enum Column {
     },
     /// A date or timestamp, converted to a number; see [`TimePart::extract`].
     Time {
-        /// The column of the table.
+        /// The name of the dataset's date or timestamp column.
         column: String,
         /// The part to extract.
         part: TimePart,

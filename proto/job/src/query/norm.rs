@@ -10,11 +10,11 @@
 //! cell, which gives `records` times a row's norm. Exclusive conditions do not help, because different rows can reach
 //! different tables. In a person count, each person adds 1 to at most `records` cells, and to no more cells than exist.
 //!
-//! Next to other sums, person counts are scaled up. Otherwise the noise that hides a person's many rows would swamp a
-//! count that the person changes by only 1.
+//! If the query also has sums over rows, person counts are scaled up. Otherwise the noise that hides a person's many
+//! rows would swamp a count that the person changes by only 1.
 //!
-//! Up to version 9, every row was assumed to reach all tables, and every person `records` cells. That bound was
-//! conservative.
+//! Up to manifest version 9, every row was assumed to reach all tables, and every person `records` cells. That bound
+//! was conservative.
 
 use super::{Person, QuerySpec, Tally, overlap};
 use crate::version::Version;

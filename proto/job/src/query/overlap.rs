@@ -215,11 +215,11 @@ mod tests {
             search_budget in 0..400_usize,
         ) {
             let weight = |row: &Row| {
-                let of = |filter: &Option<Filter>| {
+                let satisfies = |filter: &Option<Filter>| {
                     filter.as_ref().is_none_or(|filter| holds(filter, row) == Truth::Yes)
                 };
-                let having = tables.iter().filter(|(filter, _)| of(&common) && of(filter));
-                having.map(|(_, weight)| weight).sum::<u64>()
+                let reached = tables.iter().filter(|(filter, _)| satisfies(&common) && satisfies(filter));
+                reached.map(|(_, weight)| weight).sum::<u64>()
             };
             let heaviest = every_row().iter().map(weight).max().unwrap();
             let given: Vec<_> = tables.iter().map(|(filter, weight)| (filter.as_ref(), *weight)).collect();

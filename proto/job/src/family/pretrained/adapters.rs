@@ -1,5 +1,5 @@
 //! The adapter tensors of a pretrained decoder, which are all that such a job trains and sends. They have the names
-//! that PEFT gives them around a transformers model.
+//! that the PEFT library gives them when it wraps a model of the transformers library.
 
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +28,7 @@ impl DecoderNetwork {
             [self.width, self.hidden, self.heads, self.key_value_heads, self.head_width]
                 .map(|size| size as usize);
         let (queries, keys) = (heads * head_width, key_value_heads * head_width);
+        // Each entry is (LoRA target, layer name, input width, output width).
         let layers = match self.kind {
             // Query, key and value are one fused layer.
             DecoderKind::Gpt2 => vec![
@@ -56,7 +57,7 @@ impl DecoderNetwork {
         chosen.map(to_layer).collect()
     }
 
-    /// The name of a block.
+    /// Returns the module name of the transformer block with this index.
     pub fn block_name(&self, number: u32) -> String {
         match self.kind {
             DecoderKind::Gpt2 => format!("transformer.h.{number}"),

@@ -29,13 +29,12 @@ const MAX_FILES: usize = 256;
 pub struct Pretrained {
     /// The base model: a name on the model hub, such as `distilbert/distilgpt2`, or a folder.
     pub base: String,
-    /// The adapter settings. `simulate resolve` fills in the defaults: rank 8 on every linear layer.
+    /// The adapter settings. `simulate pin` fills in the defaults: rank 8 on every linear layer.
     pub lora: LoraSpec,
     /// Texts per microbatch on a GPU. A CPU processes one text at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub microbatch: Option<u32>,
-    /// The base model's pinned files and architecture. `simulate resolve` writes this section, and every party verifies
-    /// it.
+    /// The base model's pinned files and architecture. `simulate pin` writes this section, and every party verifies it.
     pub resolved: Resolved,
 }
 
@@ -118,7 +117,7 @@ pub(super) fn check_model_origin(
     check_line(&format!("{section}.licence"), licence.unwrap_or_default(), 256)?;
     let is_commit =
         |text: &str| text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let problem = "a commit has 40 hexadecimal digits";
+    let problem = "must be a commit hash of 40 hexadecimal digits";
     require(revision.is_none_or(is_commit), &format!("{section}.revision"), problem)
 }
 
@@ -144,7 +143,8 @@ impl Resolved {
     }
 }
 
-/// Checks that a base consists of `config.json` and weights in safetensors format, and of nothing that could hold code.
+/// Checks that a base model consists of `config.json` and weights in safetensors format, and of nothing that could hold
+/// code.
 pub(super) fn check_files(
     files: &[PublicFile],
     revision: Option<&str>,

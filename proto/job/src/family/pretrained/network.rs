@@ -1,7 +1,7 @@
 //! The architecture of a GPT-2 or Llama style decoder, parsed from its `config.json`.
 //!
 //! It includes everything that tensor shapes do not reveal (heads, positions, normalisation epsilon), because a wrong
-//! value would silently compute a different model. Unsupported settings are rejected by name.
+//! value would silently compute a different model. An unsupported setting is rejected with an error that names it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -265,6 +265,7 @@ fn parse_llama(config: &Config<'_>, kind: &str) -> Result<DecoderNetwork, String
     let (width, heads) = (config.size("hidden_size")?, config.size("num_attention_heads")?);
     let positions = config.size("max_position_embeddings")?;
     // Qwen configurations set `sliding_window` even when sliding-window attention is disabled.
+    // Where a window applies, the context length is capped at it, so that full attention gives the same result.
     let has_sliding_window = !kind.starts_with("qwen") || config.flag("use_sliding_window", false);
     let window =
         if has_sliding_window { config.size_or("sliding_window", positions)? } else { positions };

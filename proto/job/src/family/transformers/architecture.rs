@@ -32,9 +32,9 @@ pub enum Task {
     Causal,
     /// An encoder reads the prompt, and a decoder learns the answer.
     Seq2seq,
-    /// A linear head learns a label from the mean of the base's outputs over a text.
+    /// A linear head learns a label from the mean of the base model's outputs over a text's tokens.
     TextClassification,
-    /// A linear head learns a label from the mean of the base's outputs over an image.
+    /// A linear head learns a label from the mean of the base model's outputs over an image.
     ImageClassification,
 }
 
@@ -42,7 +42,7 @@ pub enum Task {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Architecture {
-    /// `model_type` of its `config.json`, which a node's policy must list.
+    /// The `model_type` in the model's `config.json`, which a node's policy must list.
     pub model_type: String,
     /// The task for which the model is loaded.
     pub task: Task,
@@ -56,9 +56,10 @@ pub struct Architecture {
     pub width: u32,
     /// Inner width of a feed-forward part, summed over the experts that a token uses.
     pub hidden: u32,
-    /// Attention heads.
+    /// Number of attention heads.
     pub heads: u32,
-    /// Whether its attention keeps a score for every pair of positions, because it has no fused kernel.
+    /// Whether the model stores an attention score for every pair of positions, because it has no fused attention
+    /// kernel.
     #[serde(default, skip_serializing_if = "is_default")]
     pub dense_attention: bool,
     /// Vocabulary size; 0 for an image model.

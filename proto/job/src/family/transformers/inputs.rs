@@ -7,7 +7,7 @@ use super::{Task, Transformers};
 use crate::family::{check_bounded, check_no_text};
 use crate::spec::{DataSpec, FeatureSpec, SpecError, TextSpec, TokenizerSpec, require};
 
-/// Largest side of an image that a base may expect, in pixels.
+/// Largest side of an image that a base model may expect, in pixels.
 const MAX_IMAGE_SIDE: u32 = 2048;
 
 /// The base model's token IDs for a job whose tokens are characters.
@@ -27,9 +27,9 @@ pub struct Alphabet {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Pixels {
-    /// Rows of pixels.
+    /// The image height in pixels.
     pub height: u32,
-    /// Pixels in a row.
+    /// The image width in pixels.
     pub width: u32,
     /// The per-channel mean, subtracted from values between 0 and 1.
     pub mean: Vec<f64>,
@@ -86,7 +86,7 @@ fn check_images(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> 
     let problem =
         "this base model reads images: give their size, such as { height = 28, width = 28 }";
     let image = model.image.ok_or_else(|| SpecError::new("model.image", problem))?;
-    let problem = "pixels are features of kind \"block\", whose bounds scale them to [0, 1]";
+    let problem = "pixels must be features of kind \"block\", whose bounds scale them to [0, 1]";
     let is_block = |feature: &FeatureSpec| matches!(feature, FeatureSpec::Block { .. });
     require(data.features.iter().all(is_block), "data.features", problem)?;
     let dimensions = [image.height, image.width, image.channels].map(u128::from);
@@ -105,7 +105,7 @@ fn check_images(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> 
         && pixels.std.len() == channels
         && pixels.mean.iter().all(|mean| mean.is_finite())
         && pixels.std.iter().all(|std| std.is_finite() && *std > 0.0);
-    require(is_usable, field, "needs a mean and a positive deviation for each channel")?;
+    require(is_usable, field, "needs a mean and a positive standard deviation for each channel")?;
     let problem =
         format!("the base model expects {channels} channels; images must have that many, or one");
     require([1, channels].contains(&(image.channels as usize)), "model.image", problem)

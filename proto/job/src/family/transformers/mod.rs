@@ -1,6 +1,6 @@
 //! Adapters, and optionally a classification head, on any model that Hugging Face's transformers library implements.
 //!
-//! The job lists the base's files by hash and its linear layers by name, so this crate needs no knowledge of any
+//! The job lists the base model's files by hash and its linear layers by name, so this crate needs no knowledge of any
 //! architecture. A job carries no code.
 
 mod architecture;
@@ -30,15 +30,15 @@ pub const NAME: &str = "transformers";
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Transformers {
-    /// The base's name on the model hub, or its folder.
+    /// The base model's name on the model hub, or its folder.
     pub base: String,
     /// The adapter settings. `simulate pin` fills in the defaults.
     pub lora: LoraSpec,
-    /// For a model of images: height, width and channels of the images in the table, whose pixels are the features, row by row.
-    /// The trainer resizes them to what the base expects.
+    /// For a model of images: height, width and channels of the images in the table, whose pixels are the features, row
+    /// by row. The trainer resizes them to the size that the base model expects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageShape>,
-    /// The base's files and sizes. `simulate pin` writes this section.
+    /// The base model's pinned files and architecture. `simulate pin` writes this section.
     pub resolved: PinnedBase,
 }
 
@@ -115,7 +115,8 @@ impl Family for Transformers {
         })
     }
 
-    /// Tensors have PEFT's names. Adapters and head start at zero, so the first step is taken from the unchanged base.
+    /// Tensors have PEFT's names. The adapters and the head initially output zero, so training starts from the
+    /// unchanged base model.
     fn layout(&self, _: usize, outputs: usize) -> ParameterLayout {
         let (mut layout, rank) = (ParameterLayout::empty(), self.lora.rank as usize);
         for layer in self.adapted_layers() {
@@ -147,6 +148,7 @@ impl Family for Transformers {
     /// and precision.
     fn memory(&self, data: &DataSpec) -> Memory {
         let Architecture { layers, width, hidden, parameters, .. } = self.resolved.architecture;
+        // The fraction of positions for which logits over the vocabulary are computed.
         let predicted_fraction = if self.task().has_head() { 0.0 } else { 1.0 };
         Memory {
             microbatch: Some(microbatch_bytes(
@@ -155,6 +157,8 @@ impl Family for Transformers {
                 data,
             )),
             frozen: parameters.saturating_mul(4),
+            // If only the head is trained, each record's embedding is cached: `width` floats plus 200 bytes of
+            // overhead.
             cached_per_record: if self.trains_head_alone() {
                 4 * u64::from(width) + 200
             } else {

@@ -23,8 +23,10 @@ fn llama_8b_adapter_count_matches_peft() {
     let job = JobSpec::from_toml(JOB).unwrap();
     assert_eq!(job.model.parameters(0, 0), Some(20_971_520));
     let names = tensor_names(&job);
+    // Each of 32 blocks has 7 adapted layers with 2 LoRA matrices each.
     assert_eq!(names.len(), 448);
     assert_eq!(names[3], "base_model.model.model.layers.1.self_attn.q_proj.lora_B.weight");
+    // The job needs manifest version 13, even if the agencies support only version 12.
     assert_eq!(Version::known_for(&job, &[1000; 3], false, 12), Version::THIRTEEN);
     let ModelSpec::Transformers(model) = &job.model else { panic!() };
     assert!(model.describe(0).contains("pretrained llama model"));

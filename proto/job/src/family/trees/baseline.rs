@@ -1,9 +1,9 @@
 //! The baseline hazard of time-to-event trees.
 //!
 //! The hazard is constant within each interval (Holford 1980, "The analysis of rates and of survivorship using
-//! log-linear models"), so it is estimated as events divided by exposure. The trees learn a single score on top. On
-//! public tables that ranks records as well as one hazard per interval, which would spread the noise over many outputs.
-//! Only `+ - * /` on f64 are used, in a fixed order.
+//! log-linear models"), so it is estimated as events divided by exposure. The trees learn a single score per record,
+//! which scales this baseline. On public datasets, a single score ranks records as accurately as a separate output per
+//! interval, which would spread the noise over many outputs. Only `+ - * /` on f64 are used, in a fixed order.
 
 use super::learn::{MIN_SHARE, PRIOR};
 
@@ -42,7 +42,8 @@ mod tests {
     #[test]
     fn baseline_hazard_is_events_divided_by_exposure() {
         let mut baseline = [0.0; 2];
-        // Of 100,000 records 10,000 had the event at the end of the first interval, and 20,000 in the middle of the second.
+        // Of 100,000 records 10,000 had the event at the end of the first interval, and 20,000 in the middle of the
+        // second. Those 20,000 are split equally between the second interval's two end points.
         let last_observed = [0.0, 10_000.0 + 10_000.0, 80_000.0];
         let events = [10_000.0, 20_000.0];
         let event_fraction = estimate(&[&last_observed[..], &events].concat(), 0.0, &mut baseline);

@@ -28,6 +28,7 @@ pub struct CentredContrasts {
     /// Feature values, indexed as `[tree][leaf][feature]`.
     features: Vec<f64>,
     leaves: usize,
+    /// Number of features per leaf.
     per_leaf: usize,
 }
 

@@ -1,7 +1,7 @@
 //! The update step of tree method `centred`: gradient descent with momentum, with a step size derived from the noise.
 //!
 //! The step also estimates each column's signal above the noise (its evidence), so that informative columns are drawn
-//! more often for splits. The constants were chosen on the tuning tables of `benchmarks/accuracy/default_tables.py`.
+//! more often for splits. The constants were chosen on the tuning datasets of `benchmarks/accuracy/default_tables.py`.
 //! Only `+ - * / sqrt` on f64 are used, in a fixed order, so all parties compute bit-identical results.
 
 use super::centred::CentredContrasts;
@@ -23,8 +23,9 @@ struct Tuning {
     max_noise: f64,
     /// The signal-to-noise ratio below which `max_noise` is scaled down proportionally.
     full_signal: f64,
-    /// Maximum product of step size and curvature. With a momentum of 0.8, descent diverges at 18 divided by the
-    /// features' largest eigenvalue, which centring keeps well below 1.
+    /// Maximum product of step size and curvature. With a momentum of 0.8, descent diverges once this product exceeds
+    /// 18 divided by the largest eigenvalue of the features' second-moment matrix. Centring keeps that eigenvalue well
+    /// below 1.
     max_step: f64,
     /// The gradient magnitude at which a contribution reaches the clip norm. It is below 1 only if calibration rounds
     /// later remove the clipping bias. At 1, only records with unusual features are clipped.
@@ -56,7 +57,7 @@ impl ForestGrower {
             .copy_from_slice(&[self.tuning().gradient_scale, pair_weight]);
     }
 
-    /// Returns the leaf values of each candidate, and updates the per-feature statistics.
+    /// Returns the index and the leaf values of each candidate tree, and updates the per-feature statistics.
     pub(super) fn step_centred(
         &self,
         parameters: &mut [f32],
@@ -91,7 +92,7 @@ impl ForestGrower {
 
     /// Accumulates each column's trend: the signed total of its threshold splits' gradient sums, in noise standard
     /// deviations. A monotone effect gives all these sums the same sign, so the total reveals it much sooner than the
-    /// squares do.
+    /// squared sums of `record_gains` do.
     fn record_trends(&self, parameters: &mut [f32], sums: &[f64], noise: f64) {
         let (depth, outputs) = (self.shape.depth(), self.shape.outputs());
         let contrasts = LeafContrast::for_depth(depth);
@@ -100,7 +101,8 @@ impl ForestGrower {
             for (contrast, sums) in contrasts.iter().zip(tree.chunks_exact(outputs)) {
                 let Some(level) = contrast.level() else { continue };
                 let split = self.shape.candidate(number).start + SPLIT_LEN * (depth - 1 - level);
-                // A negative cut stands for a random subset of a category's values, whose sign means nothing.
+                // A negative cut encodes a random subset of categories. Such splits are skipped, because the sign of
+                // their gradient sum is arbitrary.
                 if parameters[split + 1] >= 0.0 {
                     let offset =
                         self.shape.trends().start + (outputs + 1) * parameters[split] as usize;

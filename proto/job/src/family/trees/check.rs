@@ -62,7 +62,7 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
     errors.require(is_valid, "model.candidates", candidates_problem);
     let is_plain_sgd = training.optimiser == OptimiserKind::Sgd && training.momentum == 0.0;
     let unsupported_problem =
-        "has no meaning with trees, whose leaves follow from the sums: leave it out";
+        "has no meaning with trees, whose leaf values are computed directly from each round's sum: leave it out";
     for (field, is_unset) in [
         ("training.optimiser", is_plain_sgd),
         ("training.server", training.server.is_none()),

@@ -4,8 +4,9 @@
 
 use super::grow::{ForestGrower, Step};
 
-/// Settings by table size: upper limit of the total curvature, tree depth, combined learning rate of a round's trees,
-/// and L2 penalty.
+/// Settings by table size, which is measured by the total curvature (records times the mean second derivative of the
+/// loss). Each entry has: the total curvature below which it applies, tree depth, combined learning rate of a round's
+/// trees, and L2 penalty.
 const SETTINGS_BY_SIZE: [(f64, usize, f64, f64); 3] =
     [(5000.0, 4, 0.1, 20.0), (20_000.0, 5, 0.24, 20.0), (f64::INFINITY, 6, 0.4, 5.0)];
 
@@ -13,7 +14,7 @@ const SETTINGS_BY_SIZE: [(f64, usize, f64, f64); 3] =
 const MAX_LEAF_VALUE: f64 = 2.0;
 
 impl ForestGrower {
-    /// Returns the candidates with the highest gain and their Newton leaf values. The sum is
+    /// Returns the indices of the candidates with the highest gain and their Newton leaf values. The sum is
     /// `[tree][leaf][gradients, second derivatives]`. For small tables the deepest levels are merged.
     pub(super) fn select_best_trees(
         &self,

@@ -21,7 +21,7 @@ pub struct LeafContrast {
 }
 
 impl LeafContrast {
-    /// Returns the summed contrasts for a tree of the given depth.
+    /// Returns the contrasts that a round sums for a tree of the given depth: those of one or two levels.
     #[must_use]
     pub fn for_depth(depth: usize) -> Vec<Self> {
         // Cap the depth, because the job may not have been validated yet.

@@ -15,7 +15,7 @@ const TOTAL_STEP: (f64, f64) = (0.4, 1000.0);
 const MAX_STEP: f64 = 15.0;
 
 impl ForestGrower {
-    /// Takes one gradient step on all contrasts and returns each candidate's leaf values. The sum is
+    /// Takes one gradient step on all contrasts and returns each candidate's index and leaf values. The sum is
     /// `[tree][contrast][output]`.
     pub(super) fn step_contrasts(
         &self,

@@ -5,14 +5,14 @@
 use super::Trees;
 use super::forest::{CUTS, FEATURE_STATS_LEN};
 
-/// Mean evaluations per column before the statistics influence sampling.
+/// Minimum mean number of evaluated splits per column before the statistics affect how often a column is drawn.
 const MIN_EVALUATIONS: f32 = 5.0;
 
 /// Fraction of splits allocated by each column's evidence (its observed signal above the noise). The rest are uniform
 /// over columns.
 const EVIDENCE_SHARE: f64 = 0.6;
 
-/// Numbers below this are exact in f32.
+/// Integers below this are exact in f32.
 const MAX_EXACT_INTEGER: u32 = 1 << 24;
 
 /// A deterministic random number generator, keyed by a seed and a tree count.
@@ -23,7 +23,7 @@ pub(super) struct SplitRng {
 }
 
 impl SplitRng {
-    /// Creates the generator for the trees after the first `grown`.
+    /// Creates the generator for the next draws of a forest that already has `grown` trees.
     pub(super) fn new(seed: u64, grown: usize) -> Self {
         let key = [seed.to_le_bytes(), (grown as u64).to_le_bytes()];
         Self { key, block: [0; 32], words_drawn: 0 }
@@ -67,12 +67,12 @@ impl SplitRng {
             remaining < 0.0
         });
         let column = chosen.unwrap_or_else(|| self.uniform_index(columns.len()));
-        let (decile, index) = (self.uniform_index(10), self.uniform_index(CUTS));
-        let splits_by_rank = decile < trees.sum_kind().ranked_splits_in_ten();
+        let (draw_of_ten, cut_index) = (self.uniform_index(10), self.uniform_index(CUTS));
+        let splits_by_rank = draw_of_ten < trees.sum_kind().ranked_splits_in_ten();
         let subset_seed = -((self.next_u32() % (MAX_EXACT_INTEGER - 1) + 1) as f32);
         let is_numeric = columns.get(column).is_none_or(|values| *values == 0);
         let cut =
-            if is_numeric || splits_by_rank { cuts[column * CUTS + index] } else { subset_seed };
+            if is_numeric || splits_by_rank { cuts[column * CUTS + cut_index] } else { subset_seed };
         [column as f32, cut, (self.next_u32() % 2) as f32]
     }
 }
@@ -146,6 +146,7 @@ mod tests {
             [0.5, 0.5],
             "probabilities must stay uniform until there are enough evaluations"
         );
+        // Each of three columns has 40 evaluations, followed by its total signal. Only the first is informative.
         let probabilities = column_probabilities(&[40.0, 400.0, 40.0, 0.0, 40.0, -30.0]);
         assert!((probabilities.iter().sum::<f64>() - 1.0).abs() < 1e-12);
         assert!(

@@ -11,13 +11,13 @@
 //! - `cuts`: each column's quantiles, from which splits are drawn.
 //! - `ranks`: each category value's rank by outcome.
 //! - `marginals` (centred and greedy): the fraction of records in each bin of each column.
-//! - `trends` (centred): each column's threshold splits so far, and their total by output.
+//! - `trends` (centred): each column's number of threshold splits so far, and their total gradient sum per output.
 //! - `tuning` (centred): the gradient scale and the weight of two-level interactions.
-//! - `queries` (greedy): the columns and quantile offsets that each stage examines next.
+//! - `queries` (greedy): the columns and quantile offsets that each pipeline stage examines next.
 //! - `candidates`: the splits of the trees that the next round sums over.
 //! - `trees`: one row per tree, with its splits and then its leaf values.
 //!
-//! Only `trees` is longer in a job that continues another job's model.
+//! In a job that continues another job's model, `trees` is longer and all other tensors keep their size.
 
 use std::ops::Range;
 
@@ -61,7 +61,7 @@ pub struct Shape {
     outputs: usize,
     intervals: usize,
     method: Method,
-    /// Bins of all columns together.
+    /// Total number of bins of all columns.
     bins: usize,
     /// Number of columns examined per stage. Greedy trees grow in a pipeline, where stage `k` chooses level `k` of one
     /// tree.
@@ -109,19 +109,19 @@ impl Shape {
         }
     }
 
-    /// Levels of a tree.
+    /// Returns the number of levels per tree.
     #[must_use]
     pub fn depth(&self) -> usize {
         self.depth
     }
 
-    /// Leaves of a tree.
+    /// Returns the number of leaves per tree.
     #[must_use]
     pub fn leaves(&self) -> usize {
         1 << self.depth
     }
 
-    /// Outputs of the model.
+    /// Returns the number of model outputs.
     #[must_use]
     pub fn outputs(&self) -> usize {
         self.outputs
@@ -167,7 +167,7 @@ impl Shape {
         tensors
     }
 
-    /// Number of parameters, computed without laying anything out.
+    /// Counts the parameters without building a layout; `None` if the dimensions are too large.
     pub(super) fn parameters(trees: &Trees, outputs: u64) -> Option<u64> {
         // Within these limits, no parameter offset overflows.
         let is_small = trees.depth <= 16 && outputs <= 1 << 24 && trees.candidates <= 1 << 24;
@@ -236,7 +236,7 @@ impl Shape {
         start..start + if self.method == Method::Centred { length } else { 0 }
     }
 
-    /// The queries of one stage of greedy trees; empty for other methods.
+    /// Returns the range of the histogram queries of one pipeline stage of greedy trees; empty for other methods.
     pub(super) fn queries(&self, stage: usize) -> Range<usize> {
         let (start, length) = (self.tuning().end, self.columns_per_stage * QUERY_LEN);
         start + stage * length..start + (stage + 1) * length
@@ -419,7 +419,7 @@ impl<'a> Forest<'a> {
         &self.parameters[self.shape.cuts()][column * CUTS..][..CUTS]
     }
 
-    /// The ranks of a category's values.
+    /// Returns the rank by outcome of each category of a categorical column.
     pub(super) fn ranks(&self, column: usize) -> &'a [f32] {
         let offset: usize = self.trees.columns[..column].iter().map(|v| *v as usize).sum();
         let start = self.shape.ranks().start + offset;

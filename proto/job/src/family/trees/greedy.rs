@@ -36,7 +36,7 @@ struct SplitChoice {
 }
 
 impl ForestGrower {
-    /// Adds the complete tree, gives every other tree its next level and moves it one stage on.
+    /// Adds the complete tree, gives each incomplete tree its next level and moves it to the next stage.
     pub(super) fn add_greedy(&self, parameters: &mut [f32], sums: &[f64], step: &Step) {
         let Some(forest) = Forest::new(&self.trees, self.shape.outputs(), parameters) else {
             return;
@@ -131,7 +131,7 @@ fn leaf_values(sums: &[f64], outputs: usize, penalty: f64) -> impl Iterator<Item
 }
 
 /// Returns the best split of one column. Each threshold is tried with missing values in either branch. If the column
-/// has few categories, each is also tried against all others.
+/// has few categories, each is also tried against all others. `width` is the number of values per histogram bucket.
 fn best_split(
     forest: &Forest<'_>,
     query: &Query,
@@ -180,6 +180,7 @@ fn best_split(
         let threshold = query.thresholds.get(bucket).copied().unwrap_or(end);
         let cut = threshold.saturating_sub(u32::from(categories == 0)) as f32;
         let splits = [(cut, 0.0), (cut, 1.0), (bucket as f32, ONE_VERSUS_REST)];
+        // Indices into `gains` and `splits`. The last bucket skips index 0, which would send every record left.
         let split_kinds =
             usize::from(bucket + 1 == bucket_count)..2 + usize::from(tries_single_values);
         for kind in split_kinds {

@@ -71,7 +71,8 @@ impl ForestGrower {
     /// Copies another job's forest and draws the next candidates.
     ///
     /// # Errors
-    /// If there is no room for the trees of both.
+    /// If the capacity is too small for the trees of both jobs, or the other forest is incompatible. In the messages,
+    /// "its" refers to the other job.
     pub(crate) fn continue_from(&self, from: &[f32], parameters: &mut [f32]) -> Result<(), String> {
         let added = self.rounds.saturating_mul(self.trees.trees_per_round);
         let (tree_count, capacity) =
@@ -107,7 +108,8 @@ impl ForestGrower {
         (self.trees.statistics_counts(self.outcomes) + moments, squared_norm)
     }
 
-    /// Applies the statistics round's sum. Returns the moments of a numeric label.
+    /// Applies the statistics round's sum. Returns the moments of a numeric or count label, and an empty slice for
+    /// other labels.
     pub(crate) fn apply_statistics<'a>(
         &self,
         parameters: &mut [f32],
@@ -152,6 +154,7 @@ impl ForestGrower {
     pub(crate) fn add_trees(&self, parameters: &mut [f32], sums: &[f64], step: &Step) {
         let curvature = f64::from(parameters[self.shape.curvature()]);
         let total_curvature = (step.records * curvature).max(1.0);
+        // The first parameter is the number of trees so far.
         let tree_count = parameters[0] as usize;
         let trees = match self.trees.sum_kind() {
             SumKind::Histograms => return self.add_greedy(parameters, sums, step),

@@ -19,8 +19,8 @@ use super::forest::{CUTS, Forest, QUERY_LEN};
 pub const BUCKETS: usize = 16;
 
 /// With more classes than this, splits are chosen by this many random projections of the gradient (Iosipoi and
-/// Vakhrushev 2022, "SketchBoost"). Histograms then do not grow with the classes; leaves still get a value for each
-/// class.
+/// Vakhrushev 2022, "SketchBoost"). Histograms then do not grow with the number of classes; leaves still get a value
+/// for each class.
 const MAX_SKETCH: usize = 3;
 
 /// The layout of a round's sum.
@@ -62,7 +62,8 @@ impl Histograms {
         self.depth * self.columns
     }
 
-    /// Position of the histogram of a stage's query, `[leaf][bucket][width]`.
+    /// Returns the range, within the round's sum, of the histogram of a stage's query. It is indexed as
+    /// `[leaf][bucket][width]`.
     #[must_use]
     pub fn histogram(self, stage: usize, query: usize) -> Range<usize> {
         let per_leaf = BUCKETS * self.width();
@@ -70,7 +71,7 @@ impl Histograms {
         start..start + (per_leaf << stage)
     }
 
-    /// Position of the complete tree's sums, `[leaf][2 * outputs]`. They end the vector.
+    /// Returns the range of the complete tree's sums, `[leaf][2 * outputs]`. They end the vector.
     #[must_use]
     pub fn leaves(self) -> Range<usize> {
         let start = self.histogram(self.depth, 0).start;

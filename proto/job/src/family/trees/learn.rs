@@ -13,7 +13,8 @@ use crate::spec::{DataSpec, LabelValues};
 /// Outcome frequencies are clamped to at least this distance from 0 and 1. The trees can learn more extreme rates.
 pub(super) const MIN_SHARE: f64 = 0.005;
 
-/// Strength of the shrinkage towards the mean outcome: pseudo-records, plus a multiple of the noise standard deviation.
+/// Strength of the shrinkage towards the mean outcome, which is `PRIOR.0 + PRIOR.1 * noise` pseudo-records for a noise
+/// standard deviation of `noise`.
 pub(super) const PRIOR: (f64, f64) = (20.0, 2.0);
 
 /// The outcomes by which records are counted. A numeric label is split between two outcomes by its position between its
@@ -49,7 +50,7 @@ impl Outcomes {
         if let Self::Classes(classes) = self { classes } else { 2 }
     }
 
-    /// Returns the number of label statistics: count, sum and sum of squares for each label cell. For time to event
+    /// Returns the number of label statistics: count, sum and sum of squares for each label column. For time to event
     /// they are the records last observed at each end point (including time 0) and the events per interval; a record
     /// between two end points is split between them.
     #[must_use]
@@ -57,7 +58,7 @@ impl Outcomes {
         match self {
             Self::Classes(_) => 0,
             Self::Number => 3,
-            Self::Count(cells) => 3 * cells,
+            Self::Count(columns) => 3 * columns,
             Self::Times(intervals) => 2 * intervals + 1,
         }
     }
@@ -72,7 +73,7 @@ impl Outcomes {
 
 impl Trees {
     /// Returns the number of counts in the statistics round: per outcome, per bin of each numeric column, and per bin
-    /// and outcome of each category.
+    /// and outcome of each categorical column.
     #[must_use]
     pub fn statistics_counts(&self, outcomes: Outcomes) -> usize {
         let column_counts = |categories: &u32| match categories {
@@ -154,8 +155,8 @@ pub(super) fn store_estimates(
     }
 }
 
-/// Writes the share of each bin, with cumulative shares rounded to the resolution of the cuts. Exact shares would show single
-/// records, such as the oldest patient, in a released model.
+/// Writes the share of each bin, with cumulative shares rounded to the resolution of the cuts. Exact shares would
+/// reveal single records, such as the oldest patient, in a released model.
 fn write_rounded_shares(sizes: impl Iterator<Item = f64> + Clone, shares: &mut [f32]) {
     let (total, steps) = (sizes.clone().sum::<f64>().max(1.0), (CUTS + 1) as f64);
     let (mut sum, mut cumulative) = (0.0, 0.0);
@@ -176,13 +177,13 @@ fn outcome_frequencies(totals: &[f64]) -> Vec<f64> {
     totals.iter().map(|total| share(total).clamp(floor, 1.0 - floor)).collect()
 }
 
-/// Sorts a category's values by the increasing rate of the last outcome.
+/// Sorts a column's categories by increasing rate of the last outcome. `share` is that outcome's overall frequency.
 fn order_by_outcome(counts: &[f64], outcomes: usize, share: f64, noise: f64) -> Vec<usize> {
-    let (records, deviations) = PRIOR;
+    let (prior_records, noise_factor) = PRIOR;
     let excess = |bin: &[f64]| {
         let record_count: f64 = bin.iter().sum();
         let last = bin.last().copied().unwrap_or(0.0);
-        (last - share * record_count) / (record_count.max(0.0) + records + deviations * noise)
+        (last - share * record_count) / (record_count.max(0.0) + prior_records + noise_factor * noise)
     };
     let excesses: Vec<f64> = counts.chunks_exact(outcomes).map(excess).collect();
     let mut order: Vec<usize> = (0..excesses.len()).collect();

@@ -12,8 +12,8 @@ use super::learn::{Outcomes, order_by_principal_component, quantile_cuts};
 use super::method::Method;
 use crate::arithmetic::ln_ratio;
 
-/// Share of the first round's squared norm that goes to the label's totals and moments. Every later step depends on them,
-/// and with equal weights a wide table would leave them almost none.
+/// Fraction of the statistics round's squared sensitivity that goes to the label's totals and moments. Every later step
+/// depends on them, and with equal weights a wide table would leave them almost none.
 const LABEL_SHARE: f64 = 0.3;
 
 impl Trees {
@@ -62,7 +62,8 @@ pub(super) fn store_estimates(
         let reference = if shape.outputs() == 1 { totals[0] } else { records };
         let intercepts = parameters[shape.intercepts()].iter_mut().rev().zip(totals.iter().rev());
         intercepts.for_each(|(intercept, total)| *intercept = ln_ratio(*total, reference) as f32);
-        // The curvature of the normalised loss, for the class where it is largest.
+        // The curvature that corresponds to the nodes' normalised gradients (`Target::normalised_gradient`), for the
+        // class where it is largest.
         curvature = shares.iter().map(|share| share.min(1.0 - share)).fold(0.0, f64::max);
     }
     parameters[shape.curvature()] = curvature as f32;
@@ -108,8 +109,8 @@ pub(super) fn curvature_of_count(moments: &[f64], noise: f64) -> f32 {
     (mean / (4.0 * mean.max(deviation))).max(0.05) as f32
 }
 
-/// Estimates the record count of each fine bin of a numeric column, followed by the count of missing values. All but
-/// the last are positive.
+/// Estimates the record count of each fine bin of a numeric column, followed by the count of missing values. Only the
+/// count of missing values can be 0.
 fn fine_bins(counts: &[f64], bins_per_count: usize, noise: f64) -> Vec<f64> {
     // Part of the noise is subtracted from each count, and a small floor keeps every bin positive.
     let fine_bin_count = bins(0) - 1;

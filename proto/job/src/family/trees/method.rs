@@ -10,7 +10,8 @@ use super::forest::MOMENTUM;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Method {
-    /// Random splits. With noise all drawn trees are added; in mode `none` the best of them are. Needs manifest version 12.
+    /// Random splits. Private modes add all drawn trees; mode `none` adds those with the highest gain. Needs manifest
+    /// version 12.
     #[default]
     Random,
     /// For private modes: random splits that favour informative columns, with centred sums and normalised gradients,
@@ -65,8 +66,8 @@ impl SumKind {
         if self.is_newton() { 7 } else { 5 }
     }
 
-    /// Returns the loss curvature for a numeric or event label at an error of one unit. With noise, gradients are
-    /// scaled up to their bound.
+    /// Returns the loss curvature for a numeric or event label at an error of one unit. It is 1/4 for Newton steps.
+    /// Otherwise it is 1, because nodes scale their gradients up (`Target::bounded`).
     pub(super) fn unit_curvature(self) -> f32 {
         if self.is_newton() { 0.25 } else { 1.0 }
     }

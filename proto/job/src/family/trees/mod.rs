@@ -61,9 +61,9 @@ const MAX_ATTRIBUTION_SPLITS: usize = 80;
 const MAX_GREEDY_GRADIENT: f64 = 4.0;
 
 /// Gradient-boosted trees for tables (Friedman 2001, "Greedy function approximation"). Each level of a tree has one
-/// split. A first round counts records by column, value and outcome, which gives quantiles and an order of each
-/// category's values. Features need no scaling, and each split has a direction for missing values. All settings have
-/// defaults derived from the job.
+/// split. A first round counts records by column, value and outcome, which gives quantiles and an ordering of each
+/// categorical column's values. Features need no scaling, and each split has a direction for missing values. All
+/// settings have defaults derived from the job.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Trees {
@@ -142,18 +142,18 @@ impl Trees {
     /// one output and `sqrt(2)` for several classes, and second derivatives are at most 1.
     #[must_use]
     pub fn default_clip_norm(&self, outputs: usize) -> f64 {
-        let gradient = match self.method {
+        let max_squared_gradient = match self.method {
             Method::Greedy => MAX_GREEDY_GRADIENT * MAX_GREEDY_GRADIENT,
             Method::Random if outputs > 1 => 2.0,
             Method::Random | Method::Centred => 1.0,
         };
-        let curvature = if self.sum_kind().is_newton() { 1.0 } else { 0.0 };
-        ((gradient + curvature) * self.squared_norm_factor()).sqrt()
+        let max_squared_curvature = if self.sum_kind().is_newton() { 1.0 } else { 0.0 };
+        ((max_squared_gradient + max_squared_curvature) * self.squared_norm_factor()).sqrt()
     }
 
-    /// Returns the number of final splits that serve as features for attribution. A forest is nearly a weighted sum of
-    /// split indicators, and random splits are representative of all (Rahimi and Recht 2007, "Random features for
-    /// large-scale kernel machines").
+    /// Returns how many of the forest's most recent splits serve as features for fairness attribution. A forest is
+    /// nearly a weighted sum of split indicators, and random splits are representative of all splits (Rahimi and Recht
+    /// 2007, "Random features for large-scale kernel machines").
     #[must_use]
     pub fn attribution_splits(&self) -> usize {
         MAX_ATTRIBUTION_SPLITS.min(self.trees as usize * self.depth as usize)
@@ -162,12 +162,12 @@ impl Trees {
     /// Derives [`Self::columns`] from the data section.
     #[must_use]
     pub fn column_cardinalities(data: &DataSpec) -> Vec<u32> {
-        let width = |feature: &FeatureSpec| match feature {
+        let cardinalities = |feature: &FeatureSpec| match feature {
             FeatureSpec::Numeric { .. } => vec![0],
             FeatureSpec::Block { count, .. } => vec![0; *count as usize],
             FeatureSpec::Category { values, .. } => vec![values.len() as u32],
         };
-        data.features.iter().flat_map(width).collect()
+        data.features.iter().flat_map(cardinalities).collect()
     }
 
     /// Returns the number of model inputs: one per numeric column and one per category of each categorical column.

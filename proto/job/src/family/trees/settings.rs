@@ -7,9 +7,9 @@ use crate::spec::{JobSpec, ModelSpec, PrivacySpec};
 /// Minimum default number of histogram bins for a numeric column.
 const MIN_HISTOGRAM_BINS: f64 = 6.0;
 
-/// Returns the default noise multiplier of the statistics round. With all three attempts, the round uses about a tenth
-/// of the job's privacy budget, or a thirtieth with method `random`. The whole budget corresponds to a Gaussian DP
-/// parameter of about `mu = epsilon / sqrt(2 ln(1 / delta))`.
+/// Returns the default noise multiplier of the statistics round. If it needs all three of its allowed attempts, the
+/// round uses about a tenth of the job's privacy budget, or a thirtieth with method `random`. The whole budget
+/// corresponds to a Gaussian DP parameter of about `mu = epsilon / sqrt(2 ln(1 / delta))`.
 pub(crate) fn default_statistics_noise(privacy: &PrivacySpec, method: Method) -> f64 {
     let epsilon = privacy.epsilon.unwrap_or(1.0);
     let mu = epsilon / (2.0 * (1.0 / privacy.delta).ln()).sqrt();
@@ -31,6 +31,7 @@ pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
         // Every column and every category value needs enough random splits to be represented.
         Method::Centred => {
             let inputs = u32::try_from(trees.inputs()).unwrap_or(u32::MAX);
+            // With 16 leaves per tree, this keeps leaves times outputs within `check::MAX_LEAVES` (2^18).
             let limit = (1 << 14) / spec.data.output_width().max(1) as u32;
             // If the job file sets the capacity `trees`, limit the default trees per round to what fits, but not
             // below 20. The file's author may have assumed the 20 trees per round of method `random`.
@@ -57,7 +58,7 @@ pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
     set_if_zero(&mut trees.candidates, candidates);
     set_if_zero(&mut trees.trees, spec.training.rounds.saturating_mul(trees.trees_per_round));
     if trees.method == Method::Centred {
-        // Choose the number of bins so that an average bin's count equals its noise.
+        // Choose the number of bins so that an average bin's count is about the standard deviation of its noise.
         let noise = 1.5 * spec.privacy.statistics_noise_multiplier * f64::from(columns).sqrt();
         let bin_count = (records as f64 / noise).clamp(MIN_HISTOGRAM_BINS, (bins(0) - 1) as f64);
         set_if_zero(&mut trees.histogram_bins, bin_count as u32);

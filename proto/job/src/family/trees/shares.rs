@@ -7,14 +7,15 @@ use super::Trees;
 use super::bins::bins;
 use super::forest::{CUTS, Shape};
 
-/// The part of all records that is spread evenly over a column's bins, so that no bin is estimated to be empty. It equals
-/// the resolution of the quantiles.
+/// The fraction of all records that is spread evenly over a column's bins, so that no bin is estimated to be empty. It
+/// equals the resolution of the quantiles.
 const SMOOTHING: f64 = 1.0 / (CUTS + 1) as f64;
 
 /// The estimated share of records in each [bin](super::bin) of each column. A column's shares are positive and sum to 1.
 ///
-/// A forest without marginals has only quantiles. They do not say how many cells are missing, so that bin gets the
-/// smoothing alone, nor which value of a two-valued category is more frequent. `None` if `parameters` are too few.
+/// A forest without marginals has only quantiles. Quantiles do not give the number of missing values, so the bin for
+/// missing values gets only the smoothing. Nor do they show which category is more frequent in a column with two
+/// categories. Returns `None` if `parameters` is too short.
 #[must_use]
 pub fn bin_shares(trees: &Trees, outputs: usize, parameters: &[f32]) -> Option<Vec<Vec<f64>>> {
     let shape = Shape::new(trees, outputs);
@@ -101,6 +102,7 @@ mod tests {
 
     #[test]
     fn shares_of_numbers_are_recovered_from_their_quantiles() {
+        // Three distributions over 100 bins: a binary flag, three distinct grades and a linearly rising density.
         let mut flag = vec![0.0; 100];
         (flag[0], flag[99]) = (0.9, 0.1);
         let mut grades = vec![0.0; 100];

@@ -36,7 +36,7 @@ fn held_out_records_are_in_no_sum_that_the_model_learns_from() {
     assert_eq!(holdouts(JOB), [0.0, 0.25]);
 }
 
-/// Parameters may come from another job's state, which only that job's agencies have signed.
+/// Parameters may come from another job's state, which only that job's agencies have signed, so they are untrusted.
 #[test]
 fn no_parameter_makes_reading_a_forest_panic() {
     let spec = JobSpec::from_toml(&tree_job_toml()).unwrap().with_resolved_defaults(&[1000; 5]);

@@ -18,7 +18,7 @@ use crate::release::{Round, StateAccess, training};
 /// Bytes that are read at a time to be hashed.
 const HASH_CHUNK_BYTES: usize = 4 * CHUNK_LANES;
 
-/// A state of a job. Clones share its vectors.
+/// A job's state with its model-sized vectors in scratch storage. Clones share those vectors.
 #[derive(Debug, Clone)]
 pub struct SpooledState {
     /// Number of rounds applied so far.
@@ -95,7 +95,7 @@ impl SpooledState {
 }
 
 impl Job {
-    /// Moves the long vectors of a state of this job out of memory.
+    /// Moves a state's model-sized vectors from memory to scratch storage.
     #[must_use]
     pub fn spool(&self, mut state: ModelState, scratch: &Scratch) -> SpooledState {
         let (hash, parameters) = (state.hash(&self.hash), state.parameters.len());

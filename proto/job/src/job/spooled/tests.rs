@@ -6,7 +6,8 @@ use super::*;
 use crate::plan::Operation;
 use crate::plan::tests::{JOB, job};
 
-/// Runs a job both ways with synthetic sums; returns its final state and operations.
+/// Applies the same synthetic sums to a spooled and an in-memory state, and asserts that they match after every round.
+/// Returns the final state and each round's operation.
 fn compare_spooled_with_in_memory(text: &str) -> (ModelState, Vec<Operation>) {
     let (job, scratch) = (job(text), Scratch::new(0, || Ok(Cursor::new(Vec::new()))));
     let (mut in_memory, mut operations) = (job.initial_state(), Vec::new());

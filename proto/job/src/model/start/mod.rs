@@ -54,7 +54,7 @@ impl Predecessor {
     /// is incompatible with the new job.
     pub fn verify(new: &Manifest, manifest: &[u8], certificate: &[u8]) -> Result<Self, StartError> {
         let to_error = |e: &dyn std::fmt::Display| StartError(e.to_string());
-        let start = new.start.as_ref().ok_or_else(|| to_error(&"the manifest names none"))?;
+        let start = new.start.as_ref().ok_or_else(|| to_error(&"the new job's manifest names none"))?;
         if JobHash::from_canonical(manifest).to_string() != start.job {
             return Err(StartError(format!("this is not the manifest of job {}", start.job)));
         }
@@ -68,7 +68,7 @@ impl Predecessor {
         Ok(Self { state: certificate.state_hash, job })
     }
 
-    /// The job.
+    /// Returns the predecessor job.
     #[must_use]
     pub fn job(&self) -> &Job {
         &self.job
@@ -100,7 +100,7 @@ impl Predecessor {
 /// project's model must stay in its project. Agencies, rounds, learning rates and noise may differ.
 ///
 /// # Errors
-/// Names the sections that do not fit.
+/// If the jobs are incompatible. The message names the sections that differ.
 pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), StartError> {
     let old = &manifest.spec;
     if let Some(project) = old.project.as_ref().filter(|_| old.project != new.project) {
@@ -162,8 +162,8 @@ fn check_tree_capacity(old: &JobSpec, new: &JobSpec) -> Result<(), StartError> {
 }
 
 /// Checks that the new job holds out only records that the old one held out. A smaller holdout is a subset of a larger
-/// one if both are selected the same way: by person or, from version 2, by record content, which includes the record's
-/// groups.
+/// one if both are selected the same way: by person or, from manifest version 2, by record content, which includes the
+/// record's groups.
 fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError> {
     let holdout_fraction =
         |spec: &JobSpec| spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout);
@@ -219,7 +219,7 @@ impl Job {
             (None, Some(start)) => {
                 return Err(StartError(format!("the state of job {} is not available", start.job)));
             }
-            (Some(_), None) => return Err(StartError("the manifest names none".to_owned())),
+            (Some(_), None) => return Err(StartError("the new job's manifest names none".to_owned())),
         };
         let is_forest = self.plan().forest_grower.is_some();
         if !is_forest && parameters.len() != fresh.parameters.len()

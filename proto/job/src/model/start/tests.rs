@@ -9,8 +9,8 @@ use crate::version::{FRESH_VERSION, MANIFEST_VERSION};
 use tributary_secagg::messages::{ResultAck, SignedMessage as _};
 use tributary_secagg::{Identity, NodeIndex, NodeSet};
 
-fn identities(first: u8) -> Vec<Identity> {
-    (first..first + 5).map(|seed| Identity::from_seed(&[seed; 32]).unwrap()).collect()
+fn identities(first_seed: u8) -> Vec<Identity> {
+    (first_seed..first_seed + 5).map(|seed| Identity::from_seed(&[seed; 32]).unwrap()).collect()
 }
 
 /// A predecessor job after three rounds, with the certificate of its state.
@@ -179,16 +179,16 @@ fn holdout_must_exclude_the_predecessors_training_records() {
     assert!(error.contains("evaluation.holdout to 0.2 at most"), "{error}");
     let next = with_holdout.continuation_manifest(&job_with_holdout("0.2")).spec;
     assert_eq!(check_continuation(with_holdout.job.manifest(), &next), Ok(()));
-    // A predecessor of manifest version 1 holds out different records, because later versions keep identical records
-    // together. Adding a person column also changes the held-out set.
-    let first = Manifest { version: 1, ..with_holdout.job.manifest().clone() };
-    assert!(check_continuation(&first, &next).is_err());
+    // A predecessor of manifest version 1 holds out different records, because it keeps identical records together,
+    // whereas later versions hold them out independently. Adding a person column also changes the held-out set.
+    let version_1 = Manifest { version: 1, ..with_holdout.job.manifest().clone() };
+    assert!(check_continuation(&version_1, &next).is_err());
     let mut persons = next.clone();
     persons.data.person_column = Some("who".into());
     assert!(check_continuation(with_holdout.job.manifest(), &persons).is_err());
-    let first = Manifest { spec: persons.clone(), ..first };
+    let version_1 = Manifest { spec: persons.clone(), ..version_1 };
     assert_eq!(
-        check_continuation(&first, &persons),
+        check_continuation(&version_1, &persons),
         Ok(()),
         "every manifest version holds out the same persons"
     );
@@ -205,7 +205,7 @@ fn holdout_must_exclude_the_predecessors_training_records() {
         Manifest { spec: with_groups.clone(), ..with_holdout.job.manifest().clone() };
     assert_eq!(check_continuation(&manifest_with_groups, &with_groups), Ok(()));
     persons.data.groups = groups;
-    assert_eq!(check_continuation(&first, &persons), Ok(()));
+    assert_eq!(check_continuation(&version_1, &persons), Ok(()));
 }
 
 /// A record's groups are part of the content that determines whether it is held out.

@@ -1,5 +1,5 @@
 //! The canonical little-endian bytes of a model state. They are written in sections, so that they can be hashed and
-//! stored without being in memory.
+//! stored without holding the whole encoding in memory.
 //!
 //! ```text
 //! header | parameters | momentum | second moment or control variate | short values | parameters of the best evaluation
@@ -23,7 +23,7 @@ impl ModelState {
         hasher.finish()
     }
 
-    /// Canonical bytes.
+    /// Returns the state's canonical bytes.
     pub fn encode(&self) -> Vec<u8> {
         let (header, short) = (self.header(self.parameters.len()), self.short_values());
         let mut out = Vec::with_capacity(self.size(&header, &short));
@@ -49,7 +49,8 @@ impl ModelState {
         [&mut self.parameters, &mut self.momentum].into_iter().chain(third)
     }
 
-    /// Encodes the small values that follow the model-sized vectors.
+    /// Encodes the short values that follow the model-sized vectors: the normalisation, the clip factor, the fairness
+    /// or analysis sums, and the evaluation history.
     pub(crate) fn short_values(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for values in [&self.normalisation.mean, &self.normalisation.inverse_sd] {

@@ -45,7 +45,7 @@ mod tests {
         #[test]
         fn encoding_round_trips_and_invalid_bytes_are_refused(
             sums in proptest::collection::vec(proptest::collection::vec(any::<i64>(), 3), 0..4),
-            behind in proptest::collection::vec(any::<u8>(), 0..9),
+            trailing_bytes in proptest::collection::vec(any::<u8>(), 0..9),
             cut in 0usize..200,
         ) {
             let planned = [3; 3];
@@ -53,8 +53,8 @@ mod tests {
             encode_into(&sums, &mut bytes);
             let length = bytes.len();
             prop_assert!(length <= max_bytes(&planned));
-            bytes.extend(&behind);
-            prop_assert_eq!(decode(&bytes, &planned), Some((sums.clone(), &behind[..])));
+            bytes.extend(&trailing_bytes);
+            prop_assert_eq!(decode(&bytes, &planned), Some((sums.clone(), &trailing_bytes[..])));
             prop_assert_eq!(decode(&bytes, &[]), None);
             prop_assert_eq!(decode(&bytes[..cut.min(length - 1)], &planned), None);
             if sums.len() == 3 {

@@ -12,16 +12,17 @@ use crate::model::layout::ParameterLayout;
 use crate::model::scaffold::power;
 use crate::spec::{AdaptiveClip, OptimiserKind, TrainingSpec};
 
-/// Model, optimiser and normalisation after `completed` secure rounds.
+/// Model, optimiser and normalisation after `completed` rounds.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ModelState {
-    /// Secure rounds applied so far (the statistics round counts as one).
+    /// Number of rounds applied so far, including the statistics round.
     pub completed: u32,
     /// Flat parameters, see [`ParameterLayout`].
     pub parameters: Vec<f32>,
-    /// Momentum buffer (with Adam the first moment), same length. During calibration rounds it holds their running fit.
+    /// The momentum buffer (Adam's first moment), as long as `parameters`. Calibration rounds reuse it to store their
+    /// fit so far.
     pub momentum: Vec<f32>,
-    /// Adam's second moment, same length; absent with SGD.
+    /// The second moment of Adam or of an adaptive server rule, as long as `parameters`; absent with SGD.
     pub second_moment: Option<Vec<f32>>,
     /// SCAFFOLD's server control variate c, the mean of the agencies' control variates; absent without SCAFFOLD.
     pub control: Option<Vec<f32>>,
@@ -65,7 +66,7 @@ const ADAM_BETA2_AND_EPSILON: (f32, f32) = (0.99, 1e-8);
 pub enum Noise {
     /// The standard deviation per value; 0 without noise.
     InSums(f64),
-    /// Version 1 ignores the noise and floors every variance at 1e-4.
+    /// Manifest version 1 ignores the noise and floors every variance at 1e-4.
     AsInVersion1,
 }
 
@@ -108,8 +109,8 @@ impl Normalisation {
         Self { mean: vec![0.0; features], inverse_sd: vec![1.0; features] }
     }
 
-    /// From sums `[count, sum u, sum u^2]` per feature. Noise may make the raw moments impossible, so means are
-    /// clamped to `[-1, 1]` and variances to between the noise floor and 1.
+    /// Estimates the normalisation from the sums `[count, sum u, sum u^2]` per feature. Noise may make the raw moments
+    /// impossible, so means are clamped to `[-1, 1]` and variances to between the noise floor and 1.
     pub fn from_sums(sums: &[f64], noise: Noise) -> Self {
         let (mut mean, mut inverse_sd) = (Vec::new(), Vec::new());
         for moments in sums.chunks_exact(3) {
@@ -320,7 +321,7 @@ impl ModelState {
     }
 }
 
-/// Bytes of the header, of two or three vectors of parameters, and of the normalisation.
+/// Returns the encoded size in bytes of the 20-byte header, the two or three model-sized vectors and the normalisation.
 pub(crate) fn fixed_len(parameters: usize, has_third_vector: bool, features: usize) -> usize {
     20 + (parameters * (2 + usize::from(has_third_vector)) + features * 2) * 4
 }
@@ -352,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clip_norm_follows_the_quantile_and_travels_with_the_state() {
+    fn clip_norm_follows_the_quantile_and_is_encoded_with_the_state() {
         let rule = AdaptiveClip { quantile: 0.5, learning_rate: 0.2, count_noise: None };
         let mut s = state();
         let plain = s.encode();
@@ -377,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn evaluations_travel_with_the_state_and_its_hash_covers_them() {
+    fn evaluations_are_encoded_and_hashed_with_the_state() {
         use crate::model::history::Best;
         let mut s = state();
         let (d, job) = (s.parameters.len(), JobHash([1; 32]));
@@ -427,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn an_adaptive_step_has_second_moments_that_travel_with_the_state() {
+    fn adaptive_step_updates_second_moments_that_are_encoded_and_hashed() {
         use crate::model::server_rule::{Rule, ServerRule};
         let rule = ServerRule { rule: Rule::Yogi, beta1: 0.0, beta2: 0.5, tau: 0.5 };
         let training = TrainingSpec {
@@ -448,7 +449,7 @@ mod tests {
         let before = s.parameters[0];
         let plain = state().encode().len();
         s.apply_training(&training, 0, std::iter::repeat_n(200.0, d), 10.0, 10.0);
-        // v = 0.25 + 0.5 * 4, the step 0.5 * 2 / (1.5 + 0.5).
+        // The second moment is 0.25 + 0.5 * 4, and the step is 0.5 * 2 / (1.5 + 0.5).
         assert_eq!((s.second_moment.as_ref().unwrap()[0], s.parameters[0]), (2.25, before - 0.5));
         let bytes = s.encode();
         assert_eq!(bytes.len(), plain + 4 * d);
@@ -474,7 +475,7 @@ mod tests {
         };
         let mut s = state().with_optimiser(OptimiserKind::Adam);
         let d = s.parameters.len();
-        let mut plain = f64::from(s.parameters[0]);
+        let mut expected = f64::from(s.parameters[0]);
         let (mut m, mut v) = (0.0f64, 0.0f64);
         for (round, sum) in [(0u32, 50i64), (1, -20), (2, 5)] {
             s.apply_training(&training, round, std::iter::repeat_n(sum as f64, d), 10.0, 10.0);
@@ -483,8 +484,8 @@ mod tests {
             v = 0.99 * v + 0.01 * g * g;
             let t = round as i32 + 1;
             let (m_hat, v_hat) = (m / (1.0 - 0.9f64.powi(t)), v / (1.0 - 0.99f64.powi(t)));
-            plain -= 0.1 * m_hat / (v_hat.sqrt() + 1e-8);
-            assert!((f64::from(s.parameters[0]) - plain).abs() < 1e-5, "{round}");
+            expected -= 0.1 * m_hat / (v_hat.sqrt() + 1e-8);
+            assert!((f64::from(s.parameters[0]) - expected).abs() < 1e-5, "{round}");
         }
         let bytes = s.encode();
         assert_eq!(ModelState::decode(&bytes, d, 2, 0, &[]).unwrap(), s);

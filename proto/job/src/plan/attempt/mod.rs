@@ -86,7 +86,7 @@ impl Plan {
         operation.operation.is_training() && self.max_empty_rounds > 0
     }
 
-    /// Whether a round may be attempted in this way with a cohort of this size.
+    /// Whether a round may have an attempt of this kind with a cohort of this size.
     #[must_use]
     pub fn allows(&self, operation: &OperationPlan, kind: AttemptKind, cohort: usize) -> bool {
         let fallback = operation.release().and_then(|r| r.parameters.fallback_survivors);

@@ -16,7 +16,8 @@ fn version_12(text: &str) -> Plan {
 }
 
 #[test]
-fn spare_attempts_come_out_of_the_rounds_unless_they_are_reserved() {
+fn spare_attempts_become_empty_rounds_unless_budget_is_reserved() {
+    // `expected` is (charged training attempts, maximum number of empty rounds).
     for (rounds, settings, expected) in [
         (100, "", (100, 10)),
         (100, "spare_attempts = 50", (100, 50)),
@@ -43,6 +44,7 @@ fn reserved_attempts_with_dropouts_give_the_version_12_plan() {
 fn each_kind_and_cohort_has_a_hash_of_its_own_and_nodes_recognise_it() {
     let agencies: Vec<String> = (0..10).map(|i| format!("a{i}")).collect();
     let plan = plan(&JOB.replace(r#"["a", "b", "c", "d", "e"]"#, &format!("{agencies:?}")));
+    // Each entry is (attempt kind, cohort size, expected minimum number of survivors).
     let attempts = [
         (AttemptKind::WholeCohort, 10, 10),
         (AttemptKind::WholeCohort, 9, 9),

@@ -24,7 +24,7 @@ pub struct Linear {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Norm {
-    /// The value; `[n, channels, ..]` for `group`.
+    /// The input value. For kind `group`, its shape is `[n, channels, ..]`.
     pub x: Value,
     /// The type of normalisation.
     pub kind: NormOver,
@@ -60,7 +60,8 @@ pub enum NormOver {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Embedding {
-    /// The indices: an input of the kind `token` or `index`, reshaped, sliced or joined.
+    /// The indices: a network input of the kind `token` or `index`, which may have been reshaped, sliced or
+    /// concatenated.
     pub x: Value,
     /// Name of the embedding table, of shape `[rows, width]`.
     pub weight: String,
@@ -79,7 +80,7 @@ pub struct Attention {
     /// A mask, broadcast to `[.., queries, keys]`: 1 where a query may attend, 0 elsewhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mask: Option<Value>,
-    /// Whether the mask is added to the scores instead.
+    /// Whether the mask is added to the attention scores, instead of being read as 1 (attend) or 0 (ignore).
     #[serde(default, skip_serializing_if = "is_default")]
     pub adds_mask: bool,
     /// Whether a causal mask prevents each query from attending to later keys.

@@ -83,7 +83,7 @@ pub struct Resize {
     pub x: Value,
     /// The size of the result.
     pub to: Vec<u32>,
-    /// `nearest`, `linear`, or `cubic` over two dimensions.
+    /// The interpolation method: `nearest`, `linear` or `cubic`. `cubic` requires exactly two resized dimensions.
     pub f: Interpolation,
     /// Whether the corner pixels of input and output are aligned. Not allowed with `nearest`.
     #[serde(default, skip_serializing_if = "is_default")]
