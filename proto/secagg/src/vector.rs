@@ -31,7 +31,7 @@ pub fn vector_root(kind: VectorKind, ctx: &Digest, bits: LaneBits, lanes: &Lanes
     root_from_chunk_hashes(kind, ctx, Shape { length: lanes.len(), bits }, &hashes)
 }
 
-/// Checks the chunks of one vector, in order, and holds nothing but their hashes.
+/// Checks the chunks of one vector, in order, and stores only their hashes.
 pub(crate) struct ChunkStream {
     kind: VectorKind,
     ctx: Digest,
@@ -102,7 +102,7 @@ impl ChunkStream {
     }
 }
 
-/// Hash of one packed chunk at its place in a vector.
+/// Hashes one packed chunk together with its index in the vector.
 pub(crate) fn chunk_hash(kind: VectorKind, ctx: &Digest, index: usize, data: &[u8]) -> Digest {
     let mut hasher = Hasher::new("chunk");
     hasher.part(&[tag(kind)]);

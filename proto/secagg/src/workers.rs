@@ -22,8 +22,7 @@ pub(crate) fn map<T: Send, R: Send>(
             scope.spawn(|| {
                 let mut thread_results = Vec::new();
                 loop {
-                    // A poisoned lock means that another thread panicked; the scope
-                    // passes that on when it ends.
+                    // A poisoned lock means that another thread panicked; the scope propagates the panic when it ends.
                     let Ok(mut queue) = queue.lock() else { return };
                     let Some((position, piece)) = queue.next() else { break };
                     drop(queue);

@@ -21,10 +21,10 @@ use rand_chacha::rand_core::{RngCore as _, SeedableRng as _};
 use tributary_secagg::mask::{self, MaskKey, Sign};
 use tributary_secagg::shamir::{Interpolation, deal};
 
-/// |t| below which a case passes; 4.5 is the usual bound for "leaks" on a quiet machine.
+/// A case passes if |t| is below this. On an idle machine, |t| above 4.5 is usually taken to indicate a leak.
 const T_THRESHOLD: f64 = 15.0;
 
-/// Number of repetitions; the best result is used.
+/// Maximum number of repetitions of a measurement. The smallest |t| is used.
 const REPEATS: usize = 6;
 
 /// Percentiles above which measurements are cropped.
@@ -33,7 +33,7 @@ const CROPS: [f64; 3] = [0.5, 0.8, 0.95];
 /// Serialises the measurements, which would otherwise disturb each other.
 static MEASUREMENT_LOCK: Mutex<()> = Mutex::new(());
 
-/// Times `work` on inputs of both classes; the largest |t| over all crops.
+/// Times `work` on inputs of both classes, and returns the largest |t| over the percentiles in `CROPS`.
 fn max_t_statistic<I>(
     samples: usize,
     seed: u64,
@@ -134,6 +134,7 @@ fn secret(class: bool, rng: &mut ChaCha20Rng) -> [u8; 32] {
     secret
 }
 
+/// The x-coordinates of the Shamir shares.
 const SLOTS: [u8; 7] = [1, 2, 3, 4, 5, 6, 7];
 
 #[test]
@@ -146,13 +147,13 @@ fn dealing_takes_the_same_time_for_every_secret() {
 
 #[test]
 fn reconstruction_time_is_independent_of_the_shares() {
-    let at = Interpolation::at_zero(&SLOTS).unwrap();
+    let interpolation = Interpolation::at_zero(&SLOTS).unwrap();
     let shares = |class: bool, rng: &mut ChaCha20Rng| -> Vec<[u8; 32]> {
         SLOTS.iter().map(|_| secret(class, rng)).collect()
     };
-    assert_no_leak("open", 20_000, &shares, &|shares| {
+    assert_no_leak("reconstruct", 20_000, &shares, &|shares| {
         let shares: Vec<&[u8; 32]> = shares.iter().collect();
-        let _ = black_box(at.reconstruct(&shares));
+        let _ = black_box(interpolation.reconstruct(&shares));
     });
 }
 
@@ -169,7 +170,7 @@ fn tags(class: bool, rng: &mut ChaCha20Rng) -> ([u8; 4096], [u8; 4096]) {
 /// protocol's, so that a leak would be measurable.
 #[test]
 fn comparing_takes_the_same_time_wherever_tags_differ() {
-    assert_no_leak("same", 10_000, &tags, &|(one, other)| {
+    assert_no_leak("compare", 10_000, &tags, &|(one, other)| {
         let _ = black_box(aws_lc_rs::constant_time::verify_slices_are_equal(one, other));
     });
 }
@@ -238,7 +239,7 @@ fn shamir_source_has_no_lookup_table() {
     let code = source.split("#[cfg(test)]").next().unwrap();
     let tables = ["static ", "; 256] =", "; 255] =", "LOG", "EXP", "TABLE"];
     for table in tables {
-        assert!(!code.contains(table), "shamir.rs holds {table:?}");
+        assert!(!code.contains(table), "shamir.rs contains {table:?}, which suggests a lookup table");
     }
     // The only array of 256 entries detects repeated slots (the shares' x-coordinates), which are public.
     assert_eq!(code.matches("256]").count(), 1);

@@ -14,7 +14,7 @@ use tributary_secagg::{
     AbortReason, CHUNK_LANES, LaneBits, NodeIndex, NodeSet, RoundView, Thresholds,
 };
 
-/// The points at which a node can be missing, in order.
+/// The messages before which a node can drop out, in protocol order.
 const DROPOUT_POINTS: [Kind; 7] = [
     Kind::RoundCommit,
     Kind::Ready,
@@ -52,6 +52,8 @@ fn expected_survivors(
     Ok(alive_after(t.n, dropouts, Kind::MaskedDone))
 }
 
+/// Runs a round in which each node in `dropouts` stops before sending the given message, and checks the outcome. If
+/// `silently` is set, the aggregator notices the dropouts only at the phase's deadline.
 fn check_round(
     cluster: &mut Cluster,
     round: u32,

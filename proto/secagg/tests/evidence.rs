@@ -97,8 +97,8 @@ fn conflicting_aggregator_messages_prove_equivocation() {
     assert_inconclusive(&cluster, &equivocation(first, by_a_node), expected_text);
 }
 
-/// Two relays contradict each other if they are for one node, or if they say that
-/// different nodes committed.
+/// Two relays contradict each other if they differ and are for the same node, or if they list different sets of
+/// committed nodes.
 #[test]
 fn conflicting_relays_prove_equivocation() {
     let (cluster, tap) = run_honest_round();
@@ -318,9 +318,9 @@ fn honest_messages_prove_nothing() {
                 assert_inconclusive(&cluster, &evidence, no_violation);
             }
         }
-        for many in [4, 5] {
+        for holder_count in [4, 5] {
             let shares =
-                (0..many).map(|node| tap.frame_from_node(node, Kind::UnmaskShares)).collect();
+                (0..holder_count).map(|node| tap.frame_from_node(node, Kind::UnmaskShares)).collect();
             let evidence = Evidence::BadDealing { commit: commit.clone(), shares };
             assert_inconclusive(&cluster, &evidence, no_violation);
         }
@@ -358,7 +358,7 @@ fn aborts_for_different_nodes_are_not_equivocation() {
     let tap = Tap::default();
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, 0, 3);
-    // Node 1 sends a bad message and is evicted; node 4 says nothing and is left out.
+    // Node 1 sends a bad message and is evicted; node 4 sends nothing and is left out.
     let node = |from: NodeIndex, message: NodeMessage| match message {
         NodeMessage::Ready(mut ready) if from.0 == 1 => {
             ready.relay = Digest::ZERO;
@@ -603,6 +603,7 @@ fn corrupted_evidence_fails_to_decode() {
         assert!(matches!(verdict, Err(EvidenceError::Unreadable(_))), "{verdict:?}");
     }
     // Too few or too many messages, and ones that are too long.
+    // The first case is an equivocation (kind 1) with a single message of 4 bytes.
     let one = [&[1u8, 1, 0][..], &4u32.to_le_bytes(), &[0; 4]].concat();
     assert!(Evidence::decode(&one, &limits).is_err());
     let many = Evidence::BadDealing { commit: ready.clone(), shares: vec![ready.clone(); 7] };

@@ -26,16 +26,16 @@ thread_local! {
 
 struct CountingAllocator;
 
-// SAFETY: every call goes to the system's allocator with the arguments as they came.
+// SAFETY: every call is forwarded to the system allocator with unchanged arguments.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let _ = ALLOCATED.try_with(|sum| sum.set(sum.get().saturating_add(layout.size())));
-        // SAFETY: the caller keeps the contract of `GlobalAlloc::alloc`.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        // SAFETY: the caller keeps the contract of `GlobalAlloc::dealloc`.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc::dealloc`.
         unsafe { System.dealloc(block, layout) }
     }
 }
@@ -67,10 +67,10 @@ fn mutated(rng: &mut ChaCha20Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
             }
             5 if bytes.len() >= 4 => {
                 // Write a false count or length at a random position.
-                let lie = [0xffff_ffff, 0x8000, 0xffff, 0x7fff_ffff, 0, 5][random_below(rng, 6)];
+                let false_length = [0xffff_ffff, 0x8000, 0xffff, 0x7fff_ffff, 0, 5][random_below(rng, 6)];
                 let width = [2, 4][random_below(rng, 2)];
                 let place = place.min(bytes.len() - width);
-                bytes[place..place + width].copy_from_slice(&u32::to_le_bytes(lie)[..width]);
+                bytes[place..place + width].copy_from_slice(&u32::to_le_bytes(false_length)[..width]);
             }
             // Byte 2 is the message kind, and all kinds are below 0x50.
             6 if bytes.len() > 2 => bytes[2] = rng.next_u32() as u8 % 0x50,
@@ -82,12 +82,12 @@ fn mutated(rng: &mut ChaCha20Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
 }
 
 fn fuzz_duration() -> Duration {
-    let set = std::env::var("TRIBUTARY_FUZZ_SECONDS").ok();
-    Duration::from_secs(set.map_or(1, |seconds| seconds.parse().expect("a number")))
+    let configured = std::env::var("TRIBUTARY_FUZZ_SECONDS").ok();
+    Duration::from_secs(configured.map_or(1, |seconds| seconds.parse().expect("TRIBUTARY_FUZZ_SECONDS must be a whole number")))
 }
 
 fn run_fuzz_target(name: &str) {
-    let (_, target) = TARGETS.into_iter().find(|(known, _)| *known == name).expect("a target");
+    let (_, target) = TARGETS.into_iter().find(|(known, _)| *known == name).expect("unknown fuzz target");
     let corpus = corpus(name);
     for input in &corpus {
         target(input);
@@ -169,11 +169,11 @@ fn false_lengths_cause_no_large_allocation() {
     let mut check = |bytes: &[u8], decode: &dyn Fn(&[u8])| {
         for place in (0..bytes.len().min(4000)).step_by(if bytes.len() > 1000 { 7 } else { 1 }) {
             for width in [2, 4] {
-                let mut lie = bytes.to_vec();
-                let end = (place + width).min(lie.len());
-                lie[place..end].fill(0xff);
-                let cost = allocated_bytes(|| decode(&lie));
-                assert!(cost <= 8 * lie.len() + 4096, "{cost} bytes for a frame of {}", lie.len());
+                let mut corrupted = bytes.to_vec();
+                let end = (place + width).min(corrupted.len());
+                corrupted[place..end].fill(0xff);
+                let cost = allocated_bytes(|| decode(&corrupted));
+                assert!(cost <= 8 * corrupted.len() + 4096, "{cost} bytes for a frame of {}", corrupted.len());
                 tried += 1;
             }
         }

@@ -34,16 +34,16 @@ fn deliver_altered_peers(change: impl Fn(&mut EpochPeers)) -> Result<(), Fault> 
 #[test]
 fn all_parties_derive_the_same_graph_from_the_coins() {
     let mut setup = Setup::new(ring_thresholds());
-    let mut dones = Vec::new();
+    let mut epochs = Vec::new();
     for (state, kems) in setup.kems() {
         let (epoch, done) = state.on_kems(&kems).unwrap();
-        setup.server.handle(NodeIndex(dones.len() as u16), done).unwrap();
-        dones.push(epoch);
+        setup.server.handle(NodeIndex(epochs.len() as u16), done).unwrap();
+        epochs.push(epoch);
     }
     let facts = setup.server.facts().unwrap();
     assert_ne!(facts.coin, Digest::ZERO);
     let graph = Graph::new(&setup.roster.thresholds, &facts.coin);
-    for (node, epoch) in (0u16..).map(NodeIndex).zip(&dones) {
+    for (node, epoch) in (0u16..).map(NodeIndex).zip(&epochs) {
         assert_eq!(**epoch.graph(), graph);
         assert_eq!(epoch.keyed_peers(), graph.peers(node));
         assert_eq!(epoch.keyed_peers().len(), 12);
@@ -154,7 +154,8 @@ fn aggregator_rejects_early_invalid_or_copied_coins() {
 
 type Log = Vec<ServerOutput>;
 
-/// Runs an epoch setup in which `silent` selects, per restart, the nodes that do not reveal their coin.
+/// Runs an epoch setup in which `silent` selects, per restart, the nodes that do not reveal their coin. Returns the
+/// epoch's members (`None` if setup aborted), each node's final state and the aggregator's outputs.
 fn run_with_withheld_coins(
     silent: &dyn Fn(u16, u8) -> bool,
 ) -> (Option<NodeSet>, BTreeMap<NodeIndex, EpochSetupState>, Log) {
@@ -208,7 +209,7 @@ fn withheld_coin_restarts_the_epoch_without_its_node() {
     assert_eq!(restarts(&log), [(0, NodeSet::new(16)), (1, excluded)]);
     // The first setup is discarded: the keys come from the restarted setup, which excludes node 4.
     let EpochSetupState::Done(epoch) = &states[&NodeIndex(0)] else {
-        panic!("node 0 has its keys")
+        panic!("node 0 did not complete key agreement")
     };
     assert!(!epoch.keyed_peers().contains(NodeIndex(4)));
     assert!(!epoch.members().contains(NodeIndex(4)));
@@ -216,7 +217,7 @@ fn withheld_coin_restarts_the_epoch_without_its_node() {
 
 #[test]
 fn epoch_aborts_after_the_maximum_number_of_restarts() {
-    // One node is missing in each try but the last, so setup succeeds.
+    // One node withholds its coin in each setup attempt but the last, so setup succeeds.
     let (members, _, log) =
         run_with_withheld_coins(&|node, restart| node == u16::from(restart) + 1 && restart < 3);
     assert_eq!(members.unwrap().len(), 13);
@@ -269,17 +270,17 @@ fn hello_from_an_excluded_node_is_stale() {
 #[test]
 fn complaint_about_a_non_peer_is_blamed_on_its_sender() {
     let mut setup = Setup::new(ring_thresholds());
-    let (zero, mut last) = (NodeIndex(0), None);
+    let (zero, mut held_back) = (NodeIndex(0), None);
     for (node, (state, kems)) in (0u16..).map(NodeIndex).zip(setup.kems()) {
         let (epoch, done) = state.on_kems(&kems).unwrap();
         if node == zero {
             let NodeMessage::EpochDone(done) = done else { panic!("expected a confirmation") };
-            last = Some((epoch, done));
+            held_back = Some((epoch, done));
         } else {
             setup.server.handle(node, done).unwrap();
         }
     }
-    let (epoch, mut done) = last.unwrap();
+    let (epoch, mut done) = held_back.unwrap();
     let non_peers = NodeSet::full(16).difference(&epoch.keyed_peers());
     let non_peer = non_peers.iter().find(|node| *node != zero).unwrap();
     done.without.insert(non_peer);

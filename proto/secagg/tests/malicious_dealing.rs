@@ -2,7 +2,8 @@
 //! nodes, and a node that cheats many peers is evicted alone.
 //!
 //! A *dealer* sends each *holder* a *parcel* with encrypted Shamir shares of its seeds, their *slot* (x-coordinate),
-//! and the *edge tag*, a hash of the pair's mask secret.
+//! and the *edge tag*, a hash of the pair's mask secret. The cheating node, `CHEATER`, is node 2. The last argument of
+//! `assert_cheater_evicted` is whether its vector is still in the sum.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -146,7 +147,7 @@ fn bad_shares_for_one_holder_evict_dealer_and_holder() {
     }
 }
 
-/// A dealer that cheats many holders is evicted alone.
+/// A dealer that cheats more holders than the tolerated number of corrupt nodes is evicted alone.
 #[test]
 fn bad_shares_for_many_holders_evict_only_the_dealer() {
     let many = with_altered_commit(|commit| {
@@ -156,12 +157,12 @@ fn bad_shares_for_many_holders_evict_only_the_dealer() {
     });
     let expected_text = "shares between it and node 0, 1, 3 were refused";
     let outcome = assert_cheater_evicted(many, expected_text, false);
-    let complainant: Vec<_> = outcome
+    let complaints: Vec<_> = outcome
         .complaints
         .iter()
         .map(|(complainant, dealer, _)| (complainant.0, dealer.0))
         .collect();
-    assert_eq!(complainant, [(0, 2), (1, 2), (3, 2)]);
+    assert_eq!(complaints, [(0, 2), (1, 2), (3, 2)]);
 }
 
 /// Shares with swapped slots would reconstruct a different seed. Both holders detect the swap.
@@ -174,8 +175,8 @@ fn swapped_slots_are_complained_about_by_both_holders() {
     });
     let outcome =
         assert_cheater_evicted(swapped, "shares between it and node 0, 1 were refused", false);
-    for (complainant, (complaining, dealer, why)) in (0u16..).zip(&outcome.complaints) {
-        assert_eq!((*complaining, *dealer), (NodeIndex(complainant), CHEATER));
+    for (expected_holder, (complainant, dealer, why)) in (0u16..).zip(&outcome.complaints) {
+        assert_eq!((*complainant, *dealer), (NodeIndex(expected_holder), CHEATER));
         assert!(
             why.contains("share index differs from the one that the graph assigns to this node"),
             "{why}"
@@ -237,8 +238,8 @@ fn collude(kind: Kind, change: impl Fn(&Identity, NodeMessage) -> Vec<NodeMessag
     (run(&mut cluster, &view, &vectors, script), vectors)
 }
 
-/// The first colluder is evicted with the node that it accuses, and the other stays: each honest node lost costs a
-/// corrupt one.
+/// The first colluder is evicted with the node that it accuses, and the other stays: a corrupt node is evicted for
+/// every honest node that is evicted.
 #[track_caller]
 fn assert_one_colluder_and_victim_evicted((outcome, vectors): Round) {
     let evicted = NodeSet::from_nodes(11, [0, 5].map(NodeIndex));

@@ -1,22 +1,19 @@
 //! The communication graph of an epoch. Neighbours in it share keys, masks and secret shares.
 //!
-//! Up to 128 nodes the graph is complete. Above that, the nodes are in
-//! a ring in random order and each has the k/2 next ones on either side as
-//! neighbours: the Harary graph of Bell, Bonawitz, Gascon, Lepoint, Raykova,
-//! *Secure Single-Server Aggregation with (Poly)Logarithmic Overhead*, CCS 2020.
-//! It is drawn on the full roster, also when a round has a smaller cohort.
+//! Up to 128 nodes the graph is complete. Above that, the nodes are in a ring in random order and each has k
+//! neighbours, the k/2 nearest nodes on either side. This is the Harary graph of Bell, Bonawitz, Gascon, Lepoint,
+//! Raykova, *Secure Single-Server Aggregation with (Poly)Logarithmic Overhead*, CCS 2020. It is built over the full
+//! roster, even when a round has a smaller cohort.
 //!
 //! # The order of the ring
 //!
-//! Words come from the blocks `hash("graph", [coin, counter])` with `counter` =
-//! 0, 1, 2, ... as 8 bytes little-endian ([`crate::hash`] gives the layout of the
-//! hash); each block of 32 bytes is eight 32-bit little-endian words, used in
-//! order. To draw uniformly from `0..m`, take the next word `w` until
-//! `w < m * floor(2^32 / m)`, and return `w mod m`.
+//! The order is derived from the *coin*, a random seed that the nodes generate jointly. Pseudorandom words come from
+//! the blocks `hash("graph", [coin, counter])` with `counter` = 0, 1, 2, ... as 8 bytes little-endian ([`crate::hash`]
+//! gives the layout of the hash); each block of 32 bytes is eight 32-bit little-endian words, used in order. To draw
+//! uniformly from `0..m`, take the next word `w` until `w < m * floor(2^32 / m)`, and return `w mod m`.
 //!
-//! The ring starts as `[0, 1, ..., n - 1]`. For `i = n - 1, n - 2, ..., 1`, draw
-//! `j` from `0..i + 1` and swap the entries `i` and `j` (Fisher and Yates). The
-//! entry at a place is the [`NodeIndex`] of the node that stands there.
+//! The ring starts as `[0, 1, ..., n - 1]`. For `i = n - 1, n - 2, ..., 1`, draw `j` from `0..i + 1` and swap the
+//! entries `i` and `j` (Fisher and Yates). Each entry is the [`NodeIndex`] of the node at that ring position.
 
 use crate::digest::{Digest, hash};
 use crate::ids::{NodeIndex, NodeSet};
@@ -139,10 +136,8 @@ impl Graph {
     /// The slot (Shamir x-coordinate) of a holder in a dealer's sharing, `None` if it holds no
     /// share.
     ///
-    /// Complete: the holder's index plus 1. Sparse: counted along the ring from
-    /// the dealer, the holder k/2 places before it has slot 1, the one just
-    /// before it k/2, the one just after it k/2 + 1, the one k/2 places after
-    /// it k.
+    /// In the complete graph, the slot is the holder's index plus 1. In the sparse graph, slots follow the ring order:
+    /// the k/2 holders before the dealer have slots 1 to k/2, and the k/2 holders after it have slots k/2 + 1 to k.
     #[must_use]
     pub fn slot(&self, dealer: NodeIndex, holder: NodeIndex) -> Option<u8> {
         if dealer.0 >= self.n || holder.0 >= self.n {
@@ -188,7 +183,7 @@ struct CoinWordStream<'a> {
 }
 
 impl CoinWordStream<'_> {
-    /// A uniform number below `m`, which is not 0.
+    /// Returns a uniformly distributed number in `0..m`. `m` must not be 0.
     fn uniform_below(&mut self, m: u32) -> usize {
         let acceptance_limit = (1u64 << 32) / u64::from(m) * u64::from(m);
         loop {

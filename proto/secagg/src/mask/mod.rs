@@ -6,10 +6,10 @@
 //! that narrow lanes use less of it.
 //!
 //! ```text
-//! mod       the interface             tile      many masks, cache tiles, threads
-//! stream    one key: any lane range   kernel    which instructions this machine has
-//! schedule  round keys                lane      u16 and u32
-//! vaes512, vaes, aesni, neon, module, portable: the same 512 bytes, made in six ways
+//! tile      applies many masks in one pass, in cache-sized tiles and on several threads
+//! stream    applies the mask of one key to any range of lanes
+//! kernel    selects a kernel (an AES-CTR implementation) that the CPU supports
+//! vaes512, vaes, aesni, neon, module, portable: the six kernels, whose output is identical
 //! ```
 
 #[cfg(target_arch = "x86_64")]
@@ -42,7 +42,7 @@ use stream::Stream;
 /// Whether a mask is added or subtracted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sign {
-    /// Add modulo 2^16 or 2^32, whichever the lane holds.
+    /// Add modulo 2^16 or 2^32, depending on the lane type.
     Plus,
     /// Subtract modulo 2^16 or 2^32.
     Minus,

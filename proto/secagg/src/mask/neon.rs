@@ -28,12 +28,12 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
     groups: &mut [Group],
 ) {
     let batches = groups.as_flattened_mut().as_chunks_mut::<16>().0.as_chunks_mut::<8>().0;
-    for (batch, number) in batches.iter_mut().zip(first.wrapping_mul(BLOCKS as u64 / 8)..) {
+    for (batch, batch_index) in batches.iter_mut().zip(first.wrapping_mul(BLOCKS as u64 / 8)..) {
         // Reload the round keys for each batch. Otherwise the compiler would keep copies on the stack, which are never
         // wiped.
-        let [rounds @ .., before, last] = &black_box(keys).0;
+        let [rounds @ .., second_last, last] = &black_box(keys).0;
         // The counter is big-endian, so its last byte is the word's highest, which `<< 56` addresses below.
-        let counter = number.wrapping_mul(8).swap_bytes();
+        let counter = batch_index.wrapping_mul(8).swap_bytes();
         let mut state = [vdupq_n_u8(0); 8];
         for (block, state) in (0..).zip(&mut state) {
             // The low bits of the batch's counter are zero, so OR adds the block index.
@@ -47,17 +47,17 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
                 *state = vaesmcq_u8(vaeseq_u8(*state, key));
             }
         }
-        let (before, last) = (load(before), load(last));
+        let (second_last, last) = (load(second_last), load(last));
         for (lanes, state) in batch.iter_mut().zip(state) {
-            let stream = veorq_u8(vaeseq_u8(state, before), last);
-            store(lanes, fold::<L, MINUS>(load(lanes), stream));
+            let stream = veorq_u8(vaeseq_u8(state, second_last), last);
+            store(lanes, add_or_subtract::<L, MINUS>(load(lanes), stream));
         }
     }
 }
 
 #[inline]
 #[target_feature(enable = "neon")]
-fn fold<L: Lane, const MINUS: bool>(lanes: uint8x16_t, stream: uint8x16_t) -> uint8x16_t {
+fn add_or_subtract<L: Lane, const MINUS: bool>(lanes: uint8x16_t, stream: uint8x16_t) -> uint8x16_t {
     if L::BYTES == 2 {
         let (lanes, stream) = (vreinterpretq_u16_u8(lanes), vreinterpretq_u16_u8(stream));
         let sum = if MINUS { vsubq_u16(lanes, stream) } else { vaddq_u16(lanes, stream) };

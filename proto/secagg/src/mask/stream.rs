@@ -37,7 +37,7 @@ enum Engine {
 }
 
 impl Stream {
-    /// Expands `key` for `kernel`, or for the portable one if the machine lacks it.
+    /// Expands `key` for `kernel`, or for the portable kernel if the machine does not support `kernel`.
     pub(super) fn new(kernel: Kernel, key: &MaskKey) -> Self {
         let key = key.expose();
         let kernel = if kernel.is_available() { kernel } else { Kernel::Portable };
@@ -69,27 +69,27 @@ impl Stream {
 
     /// Applies the stream to the lanes' memory `bytes`, which it splits at group boundaries.
     fn apply_unaligned<L: Lane, const MINUS: bool>(&self, first: u128, bytes: &mut [u8]) {
-        let group = size_of::<Group>() as u128;
+        let group_bytes = size_of::<Group>() as u128;
         let start = first * L::BYTES as u128;
         // `first` is below 2^65, so the group index is below 2^58 and fits into a u64.
-        let (mut number, offset) = ((start / group) as u64, (start % group) as usize);
+        let (mut group_index, offset) = ((start / group_bytes) as u64, (start % group_bytes) as usize);
         let mut rest = bytes;
         if offset > 0 {
             let length = rest.len().min(size_of::<Group>() - offset);
             let head;
             (head, rest) = rest.split_at_mut(length);
-            self.apply_partial_group::<L, MINUS>(number, offset, head);
-            number += 1;
+            self.apply_partial_group::<L, MINUS>(group_index, offset, head);
+            group_index += 1;
         }
         let (groups, tail) = rest.as_chunks_mut();
-        self.apply_groups::<L, MINUS>(number, groups);
-        self.apply_partial_group::<L, MINUS>(number + groups.len() as u64, 0, tail);
+        self.apply_groups::<L, MINUS>(group_index, groups);
+        self.apply_partial_group::<L, MINUS>(group_index + groups.len() as u64, 0, tail);
     }
 
-    /// Applies a partial group: `bytes` corresponds to group `number`, starting at byte `offset`.
+    /// Applies a partial group: `bytes` corresponds to group `group_index`, starting at byte `offset`.
     fn apply_partial_group<L: Lane, const MINUS: bool>(
         &self,
-        number: u64,
+        group_index: u64,
         offset: usize,
         bytes: &mut [u8],
     ) {
@@ -100,30 +100,30 @@ impl Stream {
         // The caller split at a group boundary, so the range is within the group.
         let range = offset..offset + bytes.len();
         group[range.clone()].copy_from_slice(bytes);
-        self.apply_groups::<L, MINUS>(number, core::slice::from_mut(&mut group));
+        self.apply_groups::<L, MINUS>(group_index, core::slice::from_mut(&mut group));
         bytes.copy_from_slice(&group[range]);
     }
 
     /// Applies whole groups, starting at group number `first`.
     fn apply_groups<L: Lane, const MINUS: bool>(&self, first: u64, groups: &mut [Group]) {
         match &self.0 {
-            // SAFETY: the variant says that `Stream::new` detected VAES, AVX2 and
+            // SAFETY: this variant exists only if `Stream::new` detected VAES, AVX2 and
             // AVX-512 F and BW.
             #[cfg(target_arch = "x86_64")]
             Engine::VaesAvx512(schedule) => unsafe {
                 vaes512::apply::<L, MINUS>(schedule.keys(), first, groups);
             },
-            // SAFETY: the variant says that `Stream::new` detected VAES and AVX2.
+            // SAFETY: this variant exists only if `Stream::new` detected VAES and AVX2.
             #[cfg(target_arch = "x86_64")]
             Engine::VaesAvx2(schedule) => unsafe {
                 vaes::apply::<L, MINUS>(schedule.keys(), first, groups);
             },
-            // SAFETY: the variant says that `Stream::new` detected AES-NI.
+            // SAFETY: this variant exists only if `Stream::new` detected AES-NI.
             #[cfg(target_arch = "x86_64")]
             Engine::AesNi(schedule) => unsafe {
                 aesni::apply::<L, MINUS>(schedule.keys(), first, groups);
             },
-            // SAFETY: the variant says that `Stream::new` detected NEON and AES.
+            // SAFETY: this variant exists only if `Stream::new` detected NEON and AES.
             #[cfg(target_arch = "aarch64")]
             Engine::Armv8Ce(schedule) => unsafe {
                 neon::apply::<L, MINUS>(schedule.keys(), first, groups);

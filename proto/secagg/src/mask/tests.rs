@@ -45,7 +45,7 @@ fn apply_sequentially<L: Lane>(masks: &[(MaskKey, Sign)], first: u64, lanes: &mu
     }
 }
 
-/// Bytes `from..` of the stream, by the `ctr` crate alone.
+/// Computes `length` bytes of the mask stream from byte offset `from`, using only the `ctr` crate.
 fn oracle(key: &MaskKey, from: u128, length: usize) -> Vec<u8> {
     let counter = (from / 16).to_be_bytes();
     let block_offset = (from % 16) as usize;
@@ -189,7 +189,7 @@ fn single_pass_matches_sequential_masking() {
 
 /// A barrier at every block makes two threads share the blocks evenly. One of the workers is the calling thread.
 #[test]
-fn results_are_in_order_and_workers_are_threads() {
+fn results_are_in_order_and_the_calling_thread_is_a_worker() {
     let barrier = Barrier::new(2);
     let blocks = apply_all_then(&[], &mut [0u16; 4], 1, workers(2), |index, _| {
         barrier.wait();
@@ -239,12 +239,12 @@ proptest! {
     #[test]
     fn masks_cancel_across_kernels(seed: [u8; 32], lanes in prop::collection::vec(any::<u32>(), 0..5000)) {
         let key = MaskKey::copied(&seed);
-        for on in Kernel::available() {
-            for off in Kernel::available() {
+        for masking_kernel in Kernel::available() {
+            for unmasking_kernel in Kernel::available() {
                 let mut masked = lanes.clone();
-                apply_with(on, &key, Sign::Plus, 0, &mut masked);
+                apply_with(masking_kernel, &key, Sign::Plus, 0, &mut masked);
                 prop_assert!(lanes.len() < 4 || masked != lanes);
-                apply_with(off, &key, Sign::Plus.opposite(), 0, &mut masked);
+                apply_with(unmasking_kernel, &key, Sign::Plus.opposite(), 0, &mut masked);
                 prop_assert_eq!(&masked, &lanes);
             }
         }
@@ -254,7 +254,7 @@ proptest! {
     fn each_block_is_seen_once_and_complete(
         length in 0usize..5000,
         block in 0usize..700,
-        number in 1usize..5,
+        threads in 1usize..5,
         signs in prop::collection::vec(any::<bool>(), 0..4),
     ) {
         let masks = masks(&signs);
@@ -262,7 +262,7 @@ proptest! {
         apply_sequentially(&masks, 0, &mut expected);
         let calls = AtomicUsize::new(0);
         let mut lanes = pseudorandom_lanes::<u32>(length);
-        let blocks = apply_all_then(&masks, &mut lanes, block, workers(number), |index, lanes| {
+        let blocks = apply_all_then(&masks, &mut lanes, block, workers(threads), |index, lanes| {
             calls.fetch_add(1, Ordering::Relaxed);
             (index, lanes.to_vec())
         });

@@ -21,13 +21,13 @@ pub enum AbortReason {
     TooFewReady = 3,
     /// Too few complete uploads arrived.
     TooFewUploads = 4,
-    /// Too few survivors acknowledged the manifest.
+    /// Too few survivors acknowledged the survivor manifest.
     TooFewAcks = 5,
     /// Too few survivors sent their shares.
     TooFewShares = 6,
     /// A reconstructed seed does not match its owner's commitment.
     BadSharing = 7,
-    /// Too few survivors arrived at the same state.
+    /// Too few survivors computed the same new model state.
     TooFewAttestations = 8,
     /// The aggregator did not compute the new model state in time.
     NoState = 9,
@@ -37,7 +37,7 @@ pub enum AbortReason {
     Evicted = 11,
     /// The operator of the aggregator ended the attempt.
     Cancelled = 12,
-    /// The aggregator's own machine failed.
+    /// A local error occurred at the aggregator.
     Internal = 13,
     /// The epoch restarted too often because nodes did not reveal their coins (random contributions to the
     /// communication graph).

@@ -144,8 +144,8 @@ pub struct RoundCommit {
     pub self_commitment: Digest,
     /// `com_z`, commitment to the escrow seed.
     pub escrow_commitment: Digest,
-    /// Hashes of the shares that the node keeps for itself: of the self seed, then
-    /// of the escrow seed. In the complete graph only.
+    /// Hashes of the shares that the node keeps for itself: of the self seed, then of the escrow seed. `None` in the
+    /// sparse graph, where a dealer keeps no share.
     pub own_share_hashes: Option<[Digest; 2]>,
     /// One entry per peer in the cohort, in ascending order.
     pub entries: Vec<CommitEntry>,
@@ -172,7 +172,8 @@ impl RoundCommit {
         writer.raw(&self.quorum_signature);
     }
 
-    /// The hashes that the dealer published of a holder's two shares.
+    /// Returns the hashes that the dealer published for a holder's self seed share and escrow seed share, in that
+    /// order.
     pub(crate) fn published_share_hashes(
         &self,
         dealer: NodeIndex,
@@ -185,7 +186,8 @@ impl RoundCommit {
         Some([parcel.self_share_hash, parcel.escrow_share_hash])
     }
 
-    /// The slot that the dealer gave a holder; its own is its index plus one.
+    /// Returns the slot (Shamir x-coordinate) that the dealer gave a holder. The dealer's own slot is its index plus
+    /// one.
     pub(crate) fn slot(&self, dealer: NodeIndex, holder: NodeIndex) -> Option<u8> {
         if dealer == holder {
             return self.own_share_hashes.and(u8::try_from(dealer.0 + 1).ok());
@@ -241,7 +243,7 @@ pub struct ShareRelay {
     pub committed: NodeSet,
     /// The parcels for the receiver from its peers in `committed`, in ascending order of the dealer.
     pub parcels: Vec<ShareParcel>,
-    /// QC1: signatures over [`super::quorum_statement`], ascending.
+    /// QC1: signatures over [`super::quorum_statement`], in ascending order of the signer.
     pub quorum: Vec<(NodeIndex, Signature)>,
     /// Signature of the aggregator.
     pub signature: Signature,
@@ -285,8 +287,8 @@ impl Wire for ShareRelay {
 /// A node's rejection of dealers whose shares failed to decrypt or did not match the published hashes. The node
 /// continues without those dealers, and its upload grant must not include them.
 ///
-/// A complaint cannot be proved, because the share key is symmetric. The aggregator separates the pair and reports both
-/// nodes as disputed.
+/// A complaint cannot be proved, because the share key is symmetric. The aggregator keeps at least one of the two nodes
+/// out of the upload grant, and reports both nodes as disputed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Complaint {
     /// The attempt's context hash.

@@ -141,7 +141,7 @@ pub struct EpochHellos {
 }
 
 impl EpochHellos {
-    /// Returns the roll: a hash over the roster and all signed hellos, which fixes the epoch's membership.
+    /// Returns the roll's hash, computed over the roster and all signed hellos. It fixes the epoch's membership.
     #[must_use]
     pub fn roll(&self, roster: &Roster) -> Digest {
         let mut writer = Writer::new();
@@ -202,9 +202,9 @@ impl Wire for EpochReveal {
 pub struct EpochPeers {
     /// Context of the epoch's set-up.
     pub context: Digest,
-    /// The coin of every node of the roll, ascending; empty in the complete graph.
+    /// The coin of every node of the roll, sorted by node index; empty in the complete graph.
     pub coins: Vec<(NodeIndex, [u8; 32])>,
-    /// The keys of the receiver's peers in the roll, ascending.
+    /// The keys of the receiver's peers in the roll, sorted by node index.
     pub keys: Vec<(NodeIndex, PublicKeys)>,
 }
 

@@ -22,9 +22,9 @@ pub const MAX_RESTARTS: u8 = 3;
 /// keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochStart {
-    /// Context of the epoch's set-up: roster, epoch number, restart, excluded nodes.
+    /// Context of the epoch's set-up: a hash of the roster, the epoch number, the restart count and the excluded nodes.
     pub context: Digest,
-    /// Number of the epoch; numbers of a job increase.
+    /// Number of the epoch. Epoch numbers increase within a job.
     pub epoch: u32,
     /// Number of earlier restarts of this epoch.
     pub restart: u8,

@@ -1,5 +1,5 @@
-//! The second half of an epoch's set-up: one encapsulation and one key confirmation
-//! for every ordered pair of peers, and each node's acknowledgement that it holds its keys.
+//! The second half of an epoch's set-up: one encapsulation and one key confirmation for every ordered pair of peers,
+//! and each node's acknowledgement that it has derived its pairwise keys.
 
 use super::Wire;
 use super::statement::{Kind, signed_message};
@@ -22,7 +22,7 @@ pub struct KemParcel {
     pub to: NodeIndex,
     /// ML-KEM-768 ciphertext.
     pub ciphertext: Box<[u8; KEM_CIPHERTEXT]>,
-    /// Key confirmation under both shared secrets.
+    /// Key confirmation under both shared secrets (X25519 and ML-KEM).
     pub confirmation: [u8; 32],
     /// Signature of `from` under the epoch transcript.
     pub signature: Signature,
@@ -104,11 +104,11 @@ parcels! {
     EpochKem
 }
 parcels! {
-    /// The parcels of all peers for one node.
+    /// The parcels that the aggregator relays to one node from all its peers.
     EpochKems
 }
 
-/// A node's acknowledgement that it holds its keys, with the peers whose key confirmation failed.
+/// A node's acknowledgement that it has derived its pairwise keys, with the peers whose key confirmation failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochDone {
     /// Context of the epoch's set-up.

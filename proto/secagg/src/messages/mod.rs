@@ -1,8 +1,9 @@
 //! Protocol messages and their frames.
 //!
-//! A frame is `version (16 bits) || type (8 bits) || body`. In a signed message the signature follows the body, and
-//! self-authenticating tags follow the signature. A signature covers `H("signature", version, type, ctx, H(body))`. All
-//! fields are public, because a message is untrusted data until a state machine has validated it.
+//! A frame is `version (16 bits) || type (8 bits) || body`. In a signed message the signature follows the body, and any
+//! MAC tags follow the signature, which does not cover them. A signature covers
+//! `H("signature", version, type, ctx, H(body))`. All fields are public, because a message is untrusted data until a
+//! state machine has validated it.
 
 mod abort;
 mod commit;
@@ -87,8 +88,8 @@ macro_rules! direction {
             /// Reads one frame, which must be canonical and complete.
             ///
             /// # Errors
-            /// [`DecodeError`] if the bytes are anything else than exactly one
-            /// message of this direction within `limits`.
+            /// [`DecodeError`] if the bytes are anything other than exactly one message of this direction within
+            /// `limits`.
             pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
                 let mut reader = Reader::new(bytes);
                 let kind = read_frame_header(&mut reader, bytes.len(), limits)?;
@@ -142,7 +143,7 @@ direction! {
         EpochHello,
         /// The node's coin: its random contribution to the epoch's communication graph.
         EpochReveal,
-        /// Encapsulations and key confirmations for every peer.
+        /// ML-KEM encapsulations and key confirmations for every peer.
         EpochKem,
         /// Key agreement is complete, except with the listed peers.
         EpochDone,
@@ -179,7 +180,7 @@ direction! {
         EpochKems,
         /// An attempt of a round begins.
         RoundStart,
-        /// The shares for one node, and proof that a quorum is in this context.
+        /// The shares for one node, and a quorum's signatures on the attempt's context hash.
         ShareRelay,
         /// The nodes that are permitted to upload, which apply pairwise masks with each other.
         UploadGrant,
@@ -187,13 +188,13 @@ direction! {
         UploadTurn,
         /// The nodes whose vectors are in the sum.
         SurvivorManifest,
-        /// A quorum signed the manifest.
+        /// The quorum certificate (QC) on the survivor manifest.
         SurvivorQc,
         /// A chunk of the sum.
         SumChunk,
         /// The sum is complete.
         RoundResult,
-        /// A quorum arrived at the same state.
+        /// The round certificate: a quorum computed the same state from the sum.
         ResultQc,
         /// Ends the attempt for this node, with a reason.
         Abort,
@@ -204,8 +205,8 @@ impl ServerMessage {
     /// Returns the same frame as [`Self::encode`], without copying the chunks of an aggregator's sum.
     #[must_use]
     pub fn frame(&self) -> bytes::Bytes {
-        let ready = if let Self::SumChunk(chunk) = self { chunk.prebuilt_frame() } else { None };
-        ready.unwrap_or_else(|| self.encode().into())
+        let prebuilt = if let Self::SumChunk(chunk) = self { chunk.prebuilt_frame() } else { None };
+        prebuilt.unwrap_or_else(|| self.encode().into())
     }
 }
 
@@ -252,7 +253,7 @@ impl Reader<'_> {
         self.array().map(Digest)
     }
 
-    /// The index of a member of the roster.
+    /// Reads a node index and checks that it is within the roster.
     pub(crate) fn node(&mut self, limits: &Limits) -> Result<crate::NodeIndex, DecodeError> {
         let index = self.u16()?;
         if index >= limits.members {

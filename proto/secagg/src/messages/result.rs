@@ -116,7 +116,7 @@ pub struct ResultQc {
     pub state_hash: Digest,
     /// U, the nodes whose vectors are in the sum.
     pub survivors: NodeSet,
-    /// Signatures of the [`ResultAck`]s, ascending.
+    /// Signatures of the [`ResultAck`]s, in ascending order of the signer.
     pub signatures: Vec<(NodeIndex, Signature)>,
 }
 
@@ -129,7 +129,7 @@ impl ResultQc {
         let blame =
             |what: String| Fault::aggregator(format!("presented a bad result certificate: {what}"));
         if self.survivors.roster_size() != roster.size() {
-            return Err(blame("its survivors are of another roster".to_owned()));
+            return Err(blame("its survivor set belongs to another roster".to_owned()));
         }
         if self.survivors.len() < usize::from(roster.thresholds.u_min) {
             return Err(blame(format!(
@@ -146,7 +146,7 @@ impl ResultQc {
     /// Decodes the output of [`Self::encode`] and verifies it against the roster.
     ///
     /// # Errors
-    /// As [`Self::verify`], also for bytes that cannot be read.
+    /// As [`Self::verify`]. Bytes that cannot be decoded are also blamed on the aggregator.
     pub fn decode_verified(bytes: &[u8], roster: &Roster) -> Result<Self, Fault> {
         let read = Self::decode(bytes, &Limits::for_members(roster.size()));
         let certificate = read.map_err(|e| {
@@ -156,8 +156,8 @@ impl ResultQc {
         Ok(certificate)
     }
 
-    /// Digest of the signed statement. It leaves the signatures out, so holders
-    /// of different quorums for one statement compute the same digest.
+    /// Digest of the signed statement. It leaves the signatures out, so certificates with the same statement but
+    /// different signers have the same digest.
     #[must_use]
     pub fn digest(&self) -> Digest {
         hash("result certificate", &[&self.statement().0])
@@ -174,7 +174,7 @@ impl ResultQc {
     /// Reads what [`Self::encode`] writes.
     ///
     /// # Errors
-    /// [`DecodeError`] if the bytes are anything else.
+    /// [`DecodeError`] if the bytes are not exactly one encoded certificate.
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let certificate = Self::read(&mut reader, limits)?;

@@ -8,8 +8,8 @@ use crate::identity::{Identity, Signature, VerifyingKey};
 use crate::ids::{NodeIndex, NodeSet};
 use crate::roster::Roster;
 
-/// Type number of a message or of a signed statement inside one. It is in
-/// the frame and under the signature.
+/// Type number of a message or of a signed statement inside one. It is written in the frame header and covered by the
+/// signature. Each message's description starts with its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Kind {
@@ -25,9 +25,9 @@ pub enum Kind {
     MaskedChunk = 0x05,
     /// Node: masked vector complete.
     MaskedDone = 0x06,
-    /// Node: signature on the manifest.
+    /// Node: signature on the survivor manifest.
     SurvivorAck = 0x07,
-    /// Node: shares.
+    /// Node: the shares that unmask the sum.
     UnmaskShares = 0x08,
     /// Node: signature on the new model state.
     ResultAck = 0x09,
@@ -47,19 +47,19 @@ pub enum Kind {
     RoundStart = 0x43,
     /// Aggregator: shares for one node.
     ShareRelay = 0x44,
-    /// Aggregator: set of nodes to mask against.
+    /// Aggregator: the nodes that may upload, which apply pairwise masks with each other.
     UploadGrant = 0x45,
     /// Aggregator: survivors.
     SurvivorManifest = 0x46,
-    /// Aggregator: quorum on the survivors.
+    /// Aggregator: quorum certificate on the survivor manifest.
     SurvivorQc = 0x47,
     /// Aggregator: chunk of the sum.
     SumChunk = 0x48,
     /// Aggregator: sum complete.
     RoundResult = 0x49,
-    /// Aggregator: quorum on the state.
+    /// Aggregator: quorum certificate on the new model state (the round certificate).
     ResultQc = 0x4a,
-    /// Aggregator: end without a result.
+    /// Aggregator: the attempt ends without a result.
     Abort = 0x4b,
     /// Aggregator: the coins, and the keys of a node's peers.
     EpochPeers = 0x4c,
@@ -79,13 +79,13 @@ impl fmt::Display for Kind {
 
 /// A message that its sender signs.
 pub trait SignedMessage: Sized {
-    /// Type number under the signature.
+    /// The type number that the signature covers.
     const SIGNED_KIND: Kind;
 
-    /// The context under the signature.
+    /// The context hash that the signature covers.
     fn signed_context(&self) -> Digest;
 
-    /// The exact bytes of the body under the signature.
+    /// The exact bytes of the body that the signature covers.
     fn body(&self) -> Vec<u8>;
 
     /// Returns the signature without verifying it.

@@ -62,7 +62,7 @@ pub struct ChunkData {
 }
 
 impl ChunkData {
-    /// The lanes of a frame.
+    /// Wraps a complete chunk frame without copying it. The lanes start after the frame header.
     pub(crate) fn from_frame(frame: Bytes) -> Self {
         Self { bytes: frame, start: CHUNK_HEAD }
     }

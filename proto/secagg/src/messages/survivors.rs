@@ -1,4 +1,4 @@
-//! The survivor manifest, the signatures on it, and the quorum of them.
+//! The survivor manifest, the nodes' acknowledgements of it, and the quorum certificate formed from them.
 
 use super::Wire;
 use super::commit::{read_signatures, write_signatures};
@@ -65,10 +65,10 @@ impl Wire for SurvivorManifest {
     }
 }
 
-/// A node's signature on one manifest, and its tags for the other survivors.
+/// A node's signature on one manifest, and its MAC tags for its surviving peers.
 ///
-/// The tags stand outside the signature, so that the signature alone can be
-/// shown to all nodes; each tag authenticates itself to its receiver.
+/// The signature does not cover the tags, so that the signature alone can be shown to all nodes. The receiver of a tag
+/// verifies it with the pairwise key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SurvivorAck {
     /// The attempt's context hash.
@@ -77,7 +77,7 @@ pub struct SurvivorAck {
     pub manifest: Digest,
     /// Signature of the node over context and manifest.
     pub signature: Signature,
-    /// One tag per other survivor, ascending.
+    /// One tag per surviving peer, in ascending order of the peer.
     pub tags: Vec<AckTag>,
 }
 
@@ -117,7 +117,7 @@ pub struct SurvivorQc {
     pub context: Digest,
     /// Digest of the manifest.
     pub manifest: Digest,
-    /// Signatures of the acknowledgements, ascending.
+    /// Signatures of the acknowledgements, in ascending order of the signer.
     pub signatures: Vec<(NodeIndex, Signature)>,
     /// The signers' tags for the receiving node, in ascending order of the signer. There is none from the receiver
     /// itself.

@@ -48,10 +48,10 @@ impl NodeEpoch {
     pub(super) fn begin(
         config: &NodeConfig,
         epoch: u32,
-        facts: AgreedEpoch,
+        agreed: AgreedEpoch,
         chains: BTreeMap<NodeIndex, ChainKey>,
     ) -> Self {
-        let AgreedEpoch { transcript, coin, members, graph } = facts;
+        let AgreedEpoch { transcript, coin, members, graph } = agreed;
         Self {
             roster: config.roster.digest(),
             size: config.roster.size(),
@@ -313,10 +313,13 @@ mod tests {
         let mut epoch = epoch();
         spend(&mut epoch, (1, 1)).unwrap();
         let before = epoch.to_secret_bytes();
+        // Each pair is (round, attempt). The first three are not after the last used step, and the fourth exceeds the
+        // three attempts per round.
         for at in [(1, 1), (1, 0), (0, 2), (2, 3)] {
             assert!(matches!(spend(&mut epoch, at), Err(Fault::PeerMisbehaved { .. })), "{at:?}");
         }
         assert!(matches!(spend(&mut epoch, (60_000, 0)), Err(Fault::Misuse { .. })));
+        // `max_attempts` must not change within an epoch (here from 3 to 4).
         let other = epoch.spend((2, 0), 4, |_, chain| chain.edge(&Digest::ZERO));
         assert!(matches!(other, Err(Fault::Misuse { .. })));
         assert_eq!(*epoch.to_secret_bytes(), *before);

@@ -32,11 +32,10 @@ struct StepKeys {
 impl NodeRound {
     /// Validates the start of an attempt and commits to it (check 3 and R1 in `PROTOCOL.md`).
     ///
-    /// Checked: the aggregator's signature, the epoch, the cohort (in the epoch,
-    /// this node in it, at least `u_min`), every field of the aggregator's view
-    /// against `view`, the context, and that (round, attempt) increases. `view`
-    /// must come from this node's own manifest, state and log; that includes the
-    /// check of the previous result certificate and the job's maxima.
+    /// This checks the aggregator's signature, the epoch number and the context. The cohort must consist of at least
+    /// `u_min` members of the epoch, including this node. The aggregator's view must equal `view`, and (round, attempt)
+    /// must increase. `view` must come from this node's own manifest, state and log. The caller is responsible for
+    /// verifying the previous round certificate and enforcing the job's limits.
     ///
     /// On success `epoch` has moved past the step: store it **before** the
     /// returned commit is sent. On a fault it is unchanged.

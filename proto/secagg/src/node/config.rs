@@ -19,10 +19,10 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// The configuration of member `me`; it works on one thread.
+    /// Creates the configuration of member `me`. Masking and hashing use one thread by default.
     ///
     /// # Errors
-    /// [`Fault::Misuse`] if `me` and `identity` are not that member of the roster.
+    /// [`Fault::Misuse`] if the roster's key at index `me` is not the public key of `identity`.
     pub fn new(roster: Arc<Roster>, me: NodeIndex, identity: Arc<Identity>) -> Result<Self, Fault> {
         if roster.member(me) != Some(&identity.verifying_key()) {
             return Err(Fault::misuse(format!(

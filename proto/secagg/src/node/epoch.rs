@@ -28,19 +28,18 @@ use crate::secret::{ChainKey, KemSecret, SharedPoint};
 
 /// A node that has sent its epoch keys and waits for the roll (the list of all hello messages).
 pub struct NodeEpochHello {
-    base: EpochSetup,
+    setup: EpochSetup,
     keys: EpochKeys,
     coin: Zeroizing<[u8; 32]>,
     entry: HelloEntry,
 }
 
 impl NodeEpochHello {
-    /// Validates the start, then generates and signs fresh keys and a coin commitment. The caller must ensure that
-    /// (epoch, restart) strictly increases.
+    /// Validates the `EpochStart` message, then generates and signs fresh keys and a coin commitment. The caller must
+    /// ensure that (epoch, restart) strictly increases.
     ///
     /// # Errors
-    /// [`Fault`] if the start is not the aggregator's or leaves this node out, or if
-    /// the library gives no keys.
+    /// [`Fault`] if `start` fails verification or excludes this node, or if key generation fails.
     pub fn open(
         config: &NodeConfig,
         start: &EpochStart,
@@ -63,33 +62,33 @@ impl NodeEpochHello {
         .signed_by(&config.identity, &context);
         let hello = EpochHello { context, entry: entry.clone(), keys: public };
         let excluded = start.excluded.clone();
-        let base = EpochSetup { config: config.clone(), epoch: start.epoch, context, excluded };
-        Ok((Self { base, keys, coin, entry }, hello.into()))
+        let setup = EpochSetup { config: config.clone(), epoch: start.epoch, context, excluded };
+        Ok((Self { setup, keys, coin, entry }, hello.into()))
     }
 
     /// Validates the roll: all signatures verify, this node's entry is unchanged, no key occurs twice, and there are at
     /// least `u_min` nodes. If the graph is sparse, also returns the message that reveals this node's coin.
     ///
     /// # Errors
-    /// [`Fault::PeerMisbehaved`] naming whose entry is bad.
+    /// [`Fault::PeerMisbehaved`] naming the aggregator, or a dispute if two nodes offered the same keys.
     pub fn on_hellos(
         self,
         message: &EpochHellos,
     ) -> Result<(NodeEpochPeers, Option<NodeMessage>), Fault> {
-        let Self { base, keys, coin, entry } = self;
-        base.check_context(message.context)?;
-        base.check_roll(&message.hellos, &entry)?;
-        let roll = message.roll(&base.config.roster);
-        let sparse = !base.config.roster.thresholds.is_complete();
-        let reveal = EpochReveal { context: base.context, roll, coin: *coin };
+        let Self { setup, keys, coin, entry } = self;
+        setup.check_context(message.context)?;
+        setup.check_roll(&message.hellos, &entry)?;
+        let roll = message.roll(&setup.config.roster);
+        let sparse = !setup.config.roster.thresholds.is_complete();
+        let reveal = EpochReveal { context: setup.context, roll, coin: *coin };
         let hellos = message.hellos.iter().map(|hello| (hello.from, hello.clone())).collect();
-        Ok((NodeEpochPeers { base, keys, roll, hellos }, sparse.then(|| reveal.into())))
+        Ok((NodeEpochPeers { setup, keys, roll, hellos }, sparse.then(|| reveal.into())))
     }
 }
 
 /// A node that has accepted the roll and waits for the coins and its peers' keys.
 pub struct NodeEpochPeers {
-    base: EpochSetup,
+    setup: EpochSetup,
     keys: EpochKeys,
     roll: Digest,
     hellos: BTreeMap<NodeIndex, HelloEntry>,
@@ -102,11 +101,11 @@ impl NodeEpochPeers {
     /// # Errors
     /// [`Fault::PeerMisbehaved`] naming the aggregator, or the peer whose key is bad.
     pub fn on_peers(self, message: EpochPeers) -> Result<(NodeEpochKem, NodeMessage), Fault> {
-        let Self { base, keys, roll, hellos } = self;
-        base.check_context(message.context)?;
-        let (graph, transcript, coin) = base.derive_graph(&roll, &hellos, &message.coins)?;
-        let me = base.config.me;
-        let size = base.config.roster.size();
+        let Self { setup, keys, roll, hellos } = self;
+        setup.check_context(message.context)?;
+        let (graph, transcript, coin) = setup.derive_graph(&roll, &hellos, &message.coins)?;
+        let me = setup.config.me;
+        let size = setup.config.roster.size();
         let members = NodeSet::from_nodes(size, hellos.keys().copied());
         let peers = graph.peers(me).intersection(&members);
         if !message.keys.iter().map(|(node, _)| *node).eq(peers.iter()) {
@@ -145,15 +144,15 @@ impl NodeEpochPeers {
                 confirmation,
                 signature: [0; 64],
             };
-            parcel.signature = base.config.identity.sign(&parcel.statement(&transcript).0);
+            parcel.signature = setup.config.identity.sign(&parcel.statement(&transcript).0);
             parcels.push(parcel);
             outbound.insert(to, Outbound { point, secret, ciphertext });
         }
-        let sent = EpochKem { context: base.context, transcript, parcels };
+        let sent = EpochKem { context: setup.context, transcript, parcels };
         let next = NodeEpochKem {
-            base,
+            setup,
             keys,
-            facts: AgreedEpoch { transcript, coin, members, graph: Arc::new(graph) },
+            agreed: AgreedEpoch { transcript, coin, members, graph: Arc::new(graph) },
             outbound,
         };
         Ok((next, sent.into()))
@@ -163,23 +162,25 @@ impl NodeEpochPeers {
 /// A node that has encapsulated to its peers and waits for the encapsulations to
 /// itself.
 pub struct NodeEpochKem {
-    base: EpochSetup,
+    setup: EpochSetup,
     keys: EpochKeys,
-    facts: AgreedEpoch,
+    agreed: AgreedEpoch,
     outbound: BTreeMap<NodeIndex, Outbound>,
 }
 
 impl NodeEpochKem {
-    /// Checks signatures and key confirmations and starts the chains. The epoch
-    /// keys are wiped. Peers whose parcel is missing or does not confirm have no
-    /// chain with this node; the message tells the aggregator which did not confirm.
+    /// Checks signatures and key confirmations and starts the chains. The epoch keys are wiped. Peers whose parcel is
+    /// missing or fails key confirmation have no chain with this node. The returned `EpochDone` lists the peers that
+    /// failed key confirmation.
     ///
     /// # Errors
-    /// [`Fault::PeerMisbehaved`] naming the aggregator, also if too few peers are left.
+    /// [`Fault::PeerMisbehaved`] naming the aggregator if the message is invalid. If this node shares keys with too few
+    /// peers, the fault is a dispute with the first peer that failed key confirmation, or blames the aggregator if none
+    /// failed.
     pub fn on_kems(self, message: &EpochKems) -> Result<(NodeEpoch, NodeMessage), Fault> {
-        let Self { base, keys, facts, outbound } = self;
-        let (config, transcript) = (&base.config, facts.transcript);
-        base.check_context(message.context)?;
+        let Self { setup, keys, agreed, outbound } = self;
+        let (config, transcript) = (&setup.config, agreed.transcript);
+        setup.check_context(message.context)?;
         if message.transcript != transcript {
             return Err(Fault::aggregator(
                 "showed this node other epoch keys than it showed the other nodes",
@@ -230,26 +231,26 @@ impl NodeEpochKem {
             );
         }
         let thresholds = config.roster.thresholds;
-        let (reached, min_nodes) = if facts.graph.is_complete() {
+        let (reached, min_nodes) = if agreed.graph.is_complete() {
             (chains.len() + 1, thresholds.u_min)
         } else {
             (chains.len(), thresholds.shamir_t)
         };
         if reached < usize::from(min_nodes) {
             let what = format!(
-                "an epoch in which this node reaches {reached} nodes, fewer than {min_nodes}; not \
+                "key agreement failed: this node reaches {reached} nodes, fewer than {min_nodes}; not \
                  confirmed: {unconfirmed_peers}"
             );
             return Err(Fault::disputed(unconfirmed_peers.iter().next(), what));
         }
         let done = EpochDone {
-            context: base.context,
+            context: setup.context,
             transcript,
             without: unconfirmed_peers,
             signature: [0; 64],
         }
         .signed_by(&config.identity);
-        let epoch = NodeEpoch::begin(config, base.epoch, facts, chains);
+        let epoch = NodeEpoch::begin(config, setup.epoch, agreed, chains);
         Ok((epoch, done.into()))
     }
 }

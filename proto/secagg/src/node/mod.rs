@@ -1,10 +1,10 @@
 //! The node's side of the protocol: one state machine per attempt, and one file per phase.
 //!
 //! The state machine consumes messages and calls, and returns messages to send and requests to the caller. It has no
-//! clock and no storage. The caller must *persist, then send*. The following must be durable first: the advanced epoch
-//! (before the commit), the privacy budget charge (before [`NodeRound::release_upload`]), the acknowledgement, the
-//! shares, and the result acknowledgement. The caller resends from its own store, because the state machine never
-//! generates a message twice.
+//! clock and no storage. The caller must *persist, then send*. The epoch's advanced key chains must be durable before
+//! the commit is sent, and the privacy budget charge before [`NodeRound::release_upload`] is called. The `SurvivorAck`,
+//! `UnmaskShares` and `ResultAck` messages must each be durable before they are sent. The caller resends from its own
+//! store, because the state machine never generates a message twice.
 
 mod acknowledge;
 mod chains;
@@ -147,14 +147,13 @@ pub struct NodeRound {
 }
 
 impl NodeRound {
-    /// Takes a message of the aggregator.
+    /// Handles a message from the aggregator.
     ///
-    /// A repetition of a message already taken is ignored; a different one of
-    /// the same kind is equivocation.
+    /// A repetition of a message already accepted is ignored; a different one of the same kind is equivocation.
     ///
     /// # Errors
-    /// [`Fault`] identifying the party and its violation. After a fault the machine has wiped its
-    /// secrets and refuses everything.
+    /// [`Fault`] identifying the party and its violation. After a fault the state machine has wiped its secrets and
+    /// rejects all further input.
     pub fn handle(&mut self, message: ServerMessage) -> Result<Vec<NodeOutput>, Fault> {
         self.refuse_if_over()?;
         if message.context() != self.attempt.ctx {
@@ -219,8 +218,8 @@ impl NodeRound {
     /// Signs the state that this node computed from the sum.
     ///
     /// # Errors
-    /// [`Fault::Misuse`] if the sum is not opened yet; [`Fault::Incompatible`] if
-    /// the quorum is already known and names another state.
+    /// [`Fault::Misuse`] if the unmasked sum has not arrived yet; [`Fault::Incompatible`] if the round certificate has
+    /// already arrived and is for a different state.
     pub fn acknowledge_result(&mut self, state_hash: Digest) -> Result<Vec<NodeOutput>, Fault> {
         self.refuse_if_over()?;
         let step = match mem::replace(&mut self.state, State::Faulted) {

@@ -48,7 +48,7 @@ pub enum NodeOutput {
     },
     /// The aggregator ended the attempt.
     Aborted(Abort),
-    /// A quorum arrived at the state this node computed.
+    /// A quorum signed the same model state as this node computed.
     Certified(ResultQc),
 }
 
@@ -67,13 +67,13 @@ pub enum NodePhase {
     AwaitingCharge,
     /// Uploaded; waiting for the survivor manifest.
     Uploaded,
-    /// Signed the manifest; waiting for the quorum.
+    /// Signed the survivor manifest; waiting for a quorum certificate on it.
     Acknowledged,
     /// Revealed its shares; waiting for the sum.
     Revealed,
     /// Received the sum; waiting for the caller to compute the new state.
     Opened,
-    /// Signed the state; waiting for the quorum.
+    /// Signed the new model state; waiting for the round certificate.
     Attested,
     /// The result is certified.
     Certified,

@@ -1,9 +1,9 @@
 //! Validation of the secret shares that the aggregator relays to a node (check 4 in `PROTOCOL.md`).
 //!
-//! A quorum must be in the same context. The *parcel* of shares from each peer (its *dealer*) must decrypt and match
-//! the published hashes, and both peers must have the same *edge*, the secret behind their pairwise mask. A bad share
-//! is detected before any vector is sent: the node complains, continues without that dealer, and rejects any upload
-//! grant that includes it.
+//! A quorum must have signed the same context hash as this node. The *parcel* of shares from each peer (its *dealer*)
+//! must decrypt and match the published hashes, and both peers must have the same *edge*, the secret behind their
+//! pairwise mask. A bad share is detected before any vector is sent: the node complains, continues without that dealer,
+//! and rejects any upload grant that includes it.
 
 use std::collections::BTreeMap;
 
@@ -105,8 +105,8 @@ fn check_parcels(me: NodeIndex, expected: &NodeSet, parcels: &[ShareParcel]) -> 
     Ok(())
 }
 
-/// Decrypts and validates one dealer's parcel. A defect may be the fault of the dealer or of the aggregator that
-/// relayed it.
+/// Decrypts and validates one dealer's parcel. The inner `Err` describes a defect of the parcel, which may be the fault
+/// of the dealer or of the aggregator that relayed it.
 fn open_parcel(
     attempt: &Attempt,
     parcel: &ShareParcel,

@@ -23,7 +23,8 @@ pub enum ParameterError {
         /// Maximum roster size for that graph.
         max: u16,
     },
-    /// The minimum number of survivors (the survivor floor) exceeds the roster size.
+    /// The minimum number of survivors (the survivor floor) exceeds the roster size. `u_min` is at least the quorum
+    /// size, which grows with the corrupt fraction. The message's wording is fixed by a snapshot test.
     #[error(
         "u_min is {u_min} but the roster has only {n} nodes, so no round could end: enrol more \
          nodes, or lower the survivor floor (or the corrupt fraction, if the quorum is what asks \

@@ -79,8 +79,8 @@ mod tests {
         (0..u128::from(k)).fold(1, |c, i| c * (u128::from(n) - i) / (i + 1))
     }
 
-    /// By exact counting: the smallest q with `P(X > q) < 2^-bits`; a tail just on
-    /// the bound counts as above it.
+    /// By exact counting: the smallest q with `P(X > q) < 2^-bits`; a tail exactly equal to the bound counts as above
+    /// it.
     fn exact_quantile(urn: Urn, bits: u32) -> u16 {
         let total_combinations = choose(urn.population, urn.draws);
         let mut tail = 0u128;
@@ -96,6 +96,7 @@ mod tests {
 
     #[test]
     fn agrees_with_exact_counting() {
+        // Counts the cases in which the quantile is below its trivial upper bound.
         let mut informative = 0;
         for population in [5, 12, 30, 60] {
             for marked in (0..=population).step_by(3) {

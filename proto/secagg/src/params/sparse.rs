@@ -11,9 +11,9 @@
 //! then an arc of the ring, whose last node has no honest neighbour on one side. At most k/2 neighbours on the other
 //! side and `q_(k/2)` corrupt ones on this side cannot reconstruct its self mask, so the component's sum stays hidden.
 //!
-//! The term `ceil((q_k + k - 1.25) / 2)` ensures that no node's two seeds are both reconstructed. Honest neighbours
-//! reveal a share of one seed and corrupt neighbours of both. That is `k + q_k` shares in all, fewer than twice
-//! `shamir_t`.
+//! The term `ceil((q_k + k - 1.25) / 2)` ensures that a node's self seed and escrow seed are never both reconstructed.
+//! Honest neighbours reveal a share of one seed and corrupt neighbours of both. That is `k + q_k` shares in all, fewer
+//! than twice `shamir_t`.
 //!
 //! **Why q_m is computed over all N nodes.** Any m ring positions hold a uniform m-subset of the N nodes, and there are
 //! N windows of k/2 positions and N windows of k positions around a node. The union bound over all windows is N times
@@ -86,7 +86,7 @@ pub(super) fn solve_min_degree(
     )
 }
 
-/// `2^-bits / n`, for fewer than 64 bits.
+/// Returns `2^-bits / n`, each node's part of the failure probability in a union bound. `bits` must be below 64.
 fn per_node_bound(n: u16, bits: u32) -> f64 {
     1.0 / (1u64 << bits) as f64 / f64::from(n)
 }

@@ -30,7 +30,7 @@ fn complete_graph_thresholds_match_known_values() {
 }
 
 #[test]
-fn survivor_floor_is_the_largest_of_three() {
+fn u_min_is_the_maximum_of_quorum_survivor_floor_and_expected_survivors() {
     assert_eq!(thresholds_for(5, 0.2, 0.2, 4).unwrap().u_min, 4);
     assert_eq!(thresholds_for(5, 0.2, 0.2, 5).unwrap().u_min, 5);
     assert_eq!(thresholds_for(10, 0.2, 0.3, 5).unwrap().u_min, 7);
@@ -102,6 +102,7 @@ fn weakened_sparse_thresholds_are_refused() {
     assert_eq!(Thresholds { shamir_t: degree, u_min: u_min + 1, ..good }.check(), Ok(()));
 }
 
+/// The (gamma, delta) of each column in the two tables below. Each table row starts with the roster size.
 const CORRUPT_AND_DROPOUT_FRACTIONS: [(f64, f64); 6] =
     [(0.05, 0.05), (0.1, 0.05), (0.1, 0.1), (0.2, 0.05), (0.2, 0.1), (0.33, 0.05)];
 
@@ -124,7 +125,8 @@ fn solver_reproduces_the_41_bit_reference_table() {
     }
 }
 
-/// (k, `shamir_t`) that jobs get, computed independently with exact integers.
+/// The expected values of (k, `shamir_t`) under the production settings were computed independently with exact
+/// integers.
 #[test]
 fn production_sparse_thresholds_match_exact_values() {
     let table = [
@@ -223,8 +225,8 @@ proptest! {
         n: u16, corrupt: u16, quorum: u16, shamir_t: u16, u_min: u16, degree in 0u16..300,
     ) {
         let any = Thresholds { n, corrupt, quorum, shamir_t, u_min, degree };
-        let near = Thresholds { n: n % 2001, corrupt: corrupt % 700, u_min: n % 2001, ..any };
-        for thresholds in [any, near, Thresholds { quorum: near.u_min, ..near }] {
+        let plausible = Thresholds { n: n % 2001, corrupt: corrupt % 700, u_min: n % 2001, ..any };
+        for thresholds in [any, plausible, Thresholds { quorum: plausible.u_min, ..plausible }] {
             if thresholds.check().is_ok() {
                 prop_assert!(thresholds.shamir_t <= thresholds.n);
                 prop_assert!(thresholds.corrupt + 2 <= thresholds.u_min);

@@ -9,8 +9,8 @@ use crate::ids::{NodeIndex, NodeSet};
 /// its opponents.
 ///
 /// An honest node contradicts only corrupt nodes, and therefore at most C, the tolerated number of corrupt nodes. A
-/// node that contradicts more is corrupt and is removed alone. The remaining pairs are removed whole, one at a time.
-/// Each contains a corrupt node, so no more honest than corrupt nodes are lost.
+/// node that contradicts more is corrupt and is removed alone. Then both nodes of each remaining pair are removed, one
+/// pair at a time. Each pair contains a corrupt node, so no more honest than corrupt nodes are lost.
 pub(super) fn resolve_disputes(
     pairs: Vec<(NodeIndex, NodeIndex)>,
     present: &NodeSet,
@@ -78,7 +78,7 @@ mod tests {
     fn no_more_honest_than_corrupt_nodes_are_excluded() {
         // Nodes 0 and 1 both accuse node 5 falsely, but cannot get it excluded without losing one of themselves.
         assert_eq!(excluded_nodes(&[(0, 5), (1, 5)], 2), [0, 5]);
-        // 0, 1, 2 lie about 5, 6 and 7: at most three honest nodes for three liars.
+        // Nodes 0, 1 and 2 falsely accuse nodes 5, 6 and 7. Three liars can get at most three honest nodes excluded.
         let all: Vec<_> = (0..3).flat_map(|liar| (5..8).map(move |node| (liar, node))).collect();
         assert_eq!(excluded_nodes(&all, 3), [0, 1, 2, 5, 6, 7]);
     }

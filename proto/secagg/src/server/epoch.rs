@@ -24,8 +24,8 @@ use crate::workers;
 /// The aggregator's state machine for the setup of one epoch.
 ///
 /// It waits for every node of the roster. [`Self::deadline`] continues without the missing nodes, which are then not
-/// members of the epoch and cannot be invited. Only an unrevealed coin restarts the epoch, without its node. Otherwise
-/// the last node to reveal could choose among graphs at no cost.
+/// members of the epoch and cannot be invited. The exception is a node that does not reveal its coin: the epoch then
+/// restarts without that node. If setup simply continued, the last node to reveal could choose among graphs at no cost.
 pub struct ServerEpoch {
     config: ServerConfig,
     epoch: u32,
@@ -38,6 +38,8 @@ pub struct ServerEpoch {
     stage: Stage,
 }
 
+/// The stage of setup. The first four are named after the message that they collect from each node: `EpochHello`,
+/// `EpochReveal`, `EpochKem` and `EpochDone`.
 enum Stage {
     Hellos(BTreeMap<NodeIndex, EpochHello>),
     Reveals {
@@ -65,8 +67,8 @@ struct Roll {
 }
 
 impl ServerEpoch {
-    /// Invites every node of the roster but those in `without`, which broke the protocol
-    /// or refused the job. Epoch numbers of a job increase.
+    /// Invites every node of the roster but those in `without`, which broke the protocol or refused the job. `epoch`
+    /// must be higher than the job's earlier epoch numbers.
     #[must_use]
     pub fn open(config: &ServerConfig, epoch: u32, without: NodeSet) -> (Self, Vec<ServerOutput>) {
         let size = config.roster.size();
@@ -87,9 +89,8 @@ impl ServerEpoch {
     /// Handles a node's reply. Duplicates are ignored.
     ///
     /// # Errors
-    /// [`Fault::PeerMisbehaved`] naming the node and what it did, or
-    /// [`Fault::Stale`] for messages of another epoch; the message is not taken
-    /// and the machine is unchanged.
+    /// [`Fault::PeerMisbehaved`] naming the node and what it did, or [`Fault::Stale`] for messages of another epoch;
+    /// the message is rejected and the state machine is unchanged.
     pub fn handle(
         &mut self,
         from: NodeIndex,
@@ -151,7 +152,7 @@ impl ServerEpoch {
         }
     }
 
-    /// Whether every member holds its keys.
+    /// Whether setup is complete: every member has confirmed its pairwise keys.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         matches!(self.stage, Stage::Complete(_))
@@ -376,6 +377,8 @@ impl ServerEpoch {
             }
             return Stage::Aborted;
         }
+        // `begin` stores the new stage in `self.stage`. It is taken out again because the caller assigns the returned
+        // stage.
         self.restart += 1;
         self.begin(out);
         std::mem::replace(&mut self.stage, Stage::Aborted)
@@ -412,7 +415,7 @@ impl ServerEpoch {
         kems: &BTreeMap<NodeIndex, EpochKem>,
         out: &mut Vec<ServerOutput>,
     ) -> Stage {
-        // Leave out any node of which too few peers have answered to hold `shamir_t` shares of its seeds. That node
+        // Leave out any node that has fewer than `shamir_t` share holders among the nodes that answered. That node
         // would refuse the epoch anyway.
         let answered = NodeSet::from_nodes(self.config.roster.size(), kems.keys().copied());
         let members = graph.openable_subset(answered, self.config.roster.thresholds.shamir_t);

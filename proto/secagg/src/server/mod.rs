@@ -43,8 +43,8 @@ impl ServerRound {
     /// Opens an attempt: invites the cohort, which must lie within the epoch's members.
     ///
     /// # Errors
-    /// [`Fault::Misuse`] if the cohort is smaller than `u_min` or of another roster,
-    /// or the vector has no lanes.
+    /// [`Fault::Misuse`] if the cohort has fewer nodes than the minimum number of survivors, if one of its nodes is not
+    /// a member of the epoch or has too few share holders, or if the vector length is 0.
     pub fn open(
         config: &ServerConfig,
         epoch: &EpochFacts,
@@ -101,9 +101,8 @@ impl ServerRound {
     /// messages of a finished phase are ignored.
     ///
     /// # Errors
-    /// [`Fault::Stale`] for a message of another context or of a node that is not
-    /// in this attempt any more, [`Fault::Misuse`] if the sender is not on the roster. The
-    /// machine is unchanged and goes on.
+    /// [`Fault::Stale`] for a message of another context or of a node that is not in this attempt any more,
+    /// [`Fault::Misuse`] if the sender is not on the roster. The state machine is unchanged and remains usable.
     pub fn handle(
         &mut self,
         from: NodeIndex,

@@ -27,7 +27,7 @@ pub enum ServerOutput {
         /// Root hash of the sum's chunks.
         sum_root: Digest,
     },
-    /// A quorum arrived at the aggregator's state. The round is over.
+    /// A quorum signed the same model state as the aggregator computed. The round is over.
     Certified(ResultQc),
     /// The attempt ended without a result.
     Aborted(Abort),
@@ -53,7 +53,7 @@ pub enum ServerPhase {
     Uploading,
     /// Waiting for signatures on the survivor manifest.
     Acknowledging,
-    /// Waiting for shares.
+    /// Waiting for the secret shares that unmask the sum.
     Unmasking,
     /// The sum has been sent; waiting for the nodes' resulting states.
     Certifying,

@@ -57,7 +57,8 @@ pub(super) trait Phase {
         Vec::new()
     }
 
-    /// Returns the nodes that block the phase. During uploads these are the nodes that have a turn.
+    /// Returns the nodes that block the phase. During uploads these are the nodes that have been asked to upload and
+    /// have not finished.
     fn blocking_nodes(&self, core: &AttemptState) -> NodeSet {
         self.awaited(core)
     }

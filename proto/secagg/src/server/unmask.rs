@@ -1,6 +1,6 @@
 //! The unmasking phase at the aggregator (R5 in `PROTOCOL.md`): verify every share against the hash that its dealer
-//! published, reconstruct the seeds, verify them against the dealers' commitments and tags, and remove the masks from
-//! the sum. Each seed exists only within one function.
+//! published, reconstruct the seeds, verify them against the dealers' commitments and edge tags (hashes of the pairwise
+//! mask secrets), and remove the masks from the sum. A seed never leaves the function that reconstructs it.
 
 use std::collections::BTreeMap;
 
@@ -103,7 +103,7 @@ impl Unmasking {
         Some(Evidence::BadShare { ready, relay, shares })
     }
 
-    /// The hashes a dealer published of a holder's two shares.
+    /// Returns the hashes that a dealer published for a holder's self seed share and escrow seed share, in that order.
     fn published_share_hashes(&self, dealer: NodeIndex, holder: NodeIndex) -> Option<[Digest; 2]> {
         self.masked.relays.commit(dealer)?.published_share_hashes(dealer, holder)
     }
@@ -122,7 +122,8 @@ impl Unmasking {
     /// Returns every mask that remains on the sum, with the sign that removes it.
     ///
     /// # Errors
-    /// The node whose seed does not open to what it committed to, and how.
+    /// `UnmaskError::Node` if a node's reconstructed secrets contradict its commit, or `UnmaskError::Failed` on an
+    /// internal error.
     fn masks(&self, core: &AttemptState) -> Masks {
         let holders = NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
         // In the complete graph, all seeds are reconstructed from the same holders' shares.
@@ -255,12 +256,12 @@ impl Unmasking {
     }
 
     /// Returns the smallest number of shares available for any seed that must be reconstructed.
-    fn min_available_shares(&self, core: &AttemptState, answers: &NodeSet) -> Option<usize> {
+    fn min_available_shares(&self, core: &AttemptState, responders: &NodeSet) -> Option<usize> {
         let count = |(owner, _): &(NodeIndex, SeedKind)| {
-            core.graph.holders(*owner).intersection(answers).len()
+            core.graph.holders(*owner).intersection(responders).len()
         };
         if core.graph.is_complete() {
-            return Some(answers.len());
+            return Some(responders.len());
         }
         self.seeds_to_reconstruct(core).iter().map(count).min()
     }
@@ -279,6 +280,7 @@ enum SeedKind {
 
 /// The reason why unmasking failed.
 enum UnmaskError {
+    /// This node's shares are inconsistent with its commit.
     Node(NodeIndex, Box<Refusal>),
     Failed,
 }

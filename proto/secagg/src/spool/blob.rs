@@ -40,12 +40,12 @@ impl Blob {
     /// As [`Spool::read`].
     pub fn read(&self, mut first: usize, mut into: &mut [u8]) -> io::Result<()> {
         for part in &self.0 {
-            let here = part.size().saturating_sub(first).min(into.len());
-            let (here, remaining) = into.split_at_mut(here);
+            let length = part.size().saturating_sub(first).min(into.len());
+            let (destination, remaining) = into.split_at_mut(length);
             match part {
-                _ if here.is_empty() => {}
-                Part::Bytes(bytes) => copy(bytes, first, here)?,
-                Part::Spool(spool) => spool.read(first, here)?,
+                _ if destination.is_empty() => {}
+                Part::Bytes(bytes) => copy(bytes, first, destination)?,
+                Part::Spool(spool) => spool.read(first, destination)?,
             }
             (first, into) = (first.saturating_sub(part.size()), remaining);
         }

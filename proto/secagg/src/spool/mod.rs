@@ -25,7 +25,8 @@ impl<M: Read + Write + Seek + Send> Medium for M {}
 
 impl Scratch {
     /// Creates scratch space that writes each value of at least `min_bytes` bytes to its own medium from `open`, such
-    /// as a temporary file, overwriting its content. If opening or writing fails, the value stays in memory.
+    /// as a temporary file, overwriting any existing content of the medium. If opening or writing fails, the value
+    /// stays in memory.
     pub fn new<M: Read + Write + Seek + Send + 'static>(
         min_bytes: usize,
         open: impl Fn() -> io::Result<M> + Send + Sync + 'static,
@@ -88,16 +89,16 @@ impl Spool {
     /// If the medium fails or returns corrupted bytes, or the range is out of bounds.
     pub fn read(&self, mut first: usize, mut into: &mut [u8]) -> io::Result<()> {
         let before = self.written.partition_point(|(range, _)| range.end <= first);
-        for (range, sum) in self.written.iter().skip(before) {
+        for (range, expected_checksum) in self.written.iter().skip(before) {
             if into.is_empty() {
                 return Ok(());
             }
             let (destination, remaining) = into.split_at_mut(into.len().min(range.end - first));
             if destination.len() == range.len() {
-                self.read_segment(range.start, *sum, destination)?;
+                self.read_segment(range.start, *expected_checksum, destination)?;
             } else {
                 let mut segment = vec![0; range.len()];
-                self.read_segment(range.start, *sum, &mut segment)?;
+                self.read_segment(range.start, *expected_checksum, &mut segment)?;
                 copy(&segment, first - range.start, destination)?;
             }
             (first, into) = (range.end, remaining);
@@ -105,7 +106,7 @@ impl Spool {
         copy(&self.memory_tail, first.saturating_sub(self.bytes_on_medium()), into)
     }
 
-    fn read_segment(&self, start: usize, sum: u64, into: &mut [u8]) -> io::Result<()> {
+    fn read_segment(&self, start: usize, expected_checksum: u64, into: &mut [u8]) -> io::Result<()> {
         self.access_at(start, |medium| medium.read_exact(into))?;
         let mismatch_error = || {
             io::Error::new(
@@ -113,7 +114,7 @@ impl Spool {
                 "the bytes read back differ from those written",
             )
         };
-        if checksum(into) == sum { Ok(()) } else { Err(mismatch_error()) }
+        if checksum(into) == expected_checksum { Ok(()) } else { Err(mismatch_error()) }
     }
 
     fn bytes_on_medium(&self) -> usize {
@@ -162,19 +163,19 @@ mod tests {
 
     use super::*;
 
-    /// Returns scratch space whose media contain stale data and have a capacity of `room` bytes.
-    fn with_room(min_bytes: usize, room: usize) -> Scratch {
-        Scratch::new(min_bytes, move || Ok(Cursor::new(vec![0xee_u8; room].into_boxed_slice())))
+    /// Returns scratch space whose media contain stale data and have a capacity of `capacity` bytes.
+    fn scratch_with_capacity(min_bytes: usize, capacity: usize) -> Scratch {
+        Scratch::new(min_bytes, move || Ok(Cursor::new(vec![0xee_u8; capacity].into_boxed_slice())))
     }
 
     proptest! {
         #[test]
         fn any_range_reads_back_at_any_medium_capacity(
             pushes in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..9), 0..6),
-            room in 0usize..50,
+            capacity in 0usize..50,
             (first, length) in (0usize..60, 1usize..60),
         ) {
-            let mut spool = with_room(0, room).spool(20);
+            let mut spool = scratch_with_capacity(0, capacity).spool(20);
             pushes.iter().for_each(|bytes| spool.push(bytes));
             let (spool, mut blob) = (Blob::from(spool), Blob::default());
             blob.push_bytes(vec![1, 2, 3]);
@@ -192,7 +193,7 @@ mod tests {
     #[test]
     fn read_detects_any_corrupted_byte() {
         for place in 0..140 {
-            let mut spool = with_room(0, 140).spool(140);
+            let mut spool = scratch_with_capacity(0, 140).spool(140);
             (0..2).for_each(|_| spool.push(&[0; 70]));
             spool.access_at(place, |medium| medium.write_all(&[128])).unwrap();
             for (first, length) in [(0, 140), (place, 1)] {
@@ -209,7 +210,7 @@ mod tests {
             spool.push(&vec![7; length]);
             spool.memory_tail.len()
         };
-        assert_eq!([9, 10].map(|length| in_memory(&with_room(10, 99), length)), [9, 0]);
+        assert_eq!([9, 10].map(|length| in_memory(&scratch_with_capacity(10, 99), length)), [9, 0]);
         let broken = Scratch::new(0, || Err::<Cursor<Vec<u8>>, _>(io::Error::other("no file")));
         assert_eq!([broken, Scratch::default()].map(|scratch| in_memory(&scratch, 10)), [10, 10]);
     }
