@@ -51,7 +51,8 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// Returns, for each column, the value classes that the compiled conditions distinguish.
+    /// Returns, for each column, the indices of the value classes that the compiled conditions distinguish. Of several
+    /// classes with the same truth values, only the first is listed.
     pub(super) fn value_classes(&self) -> Vec<Vec<usize>> {
         let classes_of_column = |column: &&str| {
             let truth_tables = self.truth_tables.get(column).map(Vec::as_slice).unwrap_or_default();
@@ -119,10 +120,10 @@ impl PossibleTruths {
 
     /// The conjunction of two independent conditions.
     fn and(self, other: Self) -> Self {
-        let may_hold = |one: Self| one.yes | one.unknown;
+        let may_be_true_or_unknown = |one: Self| one.yes | one.unknown;
         Self {
             no: self.no | other.no,
-            unknown: (self.unknown & may_hold(other)) | (other.unknown & may_hold(self)),
+            unknown: (self.unknown & may_be_true_or_unknown(other)) | (other.unknown & may_be_true_or_unknown(self)),
             yes: self.yes & other.yes,
         }
     }

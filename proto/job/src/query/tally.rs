@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Filter, Key, QuerySpec};
 
-/// Maximum length of any query vector, 32 MiB at each agency. Queries with noise have a lower limit; see
-/// [`MAX_CELLS`](super::MAX_CELLS).
+/// Maximum number of sums in any query vector. That many sums take 32 MiB at each agency. Queries with noise have a
+/// lower limit; see [`MAX_CELLS`](super::MAX_CELLS).
 pub const MAX_SUMS: usize = 1 << 22;
 
 /// One table of sums. Each selected row falls into one cell and adds its measures there.
@@ -28,7 +28,7 @@ pub struct Tally {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moments: Vec<Moments>,
     /// A person's weight in a person count; see [`QuerySpec::with_person_weights`]. It is derived from the query and
-    /// not serialised; 0 means 1.
+    /// not serialised. The default of 0 is treated as a weight of 1.
     #[serde(skip)]
     pub weight: u32,
 }
@@ -74,7 +74,7 @@ pub struct Layout {
 pub struct TableLayout {
     /// Offset of the table's first sum.
     pub offset: usize,
-    /// Number of bands; 1 without any.
+    /// Number of histogram bands, or 1 if the table has no histogram.
     pub bands: usize,
     /// Number of sums per band.
     pub measures: usize,
@@ -141,12 +141,12 @@ mod tests {
             Tally { rows: true, bands: Some(bands), ..Tally::default() },
         ];
         let layout = spec.layout().unwrap();
-        let places = [(0, 1, 3), (3, 11, 1)].map(|(at, bands, measures)| TableLayout {
+        let expected_tables = [(0, 1, 3), (3, 11, 1)].map(|(at, bands, measures)| TableLayout {
             offset: at,
             bands,
             measures,
         });
-        assert_eq!((layout.tables.as_slice(), layout.width), (&places[..], 14));
+        assert_eq!((layout.tables.as_slice(), layout.width), (&expected_tables[..], 14));
         assert_eq!((layout.groups, layout.len()), (4, 56));
         let x = ["x".to_owned()];
         let measures: Vec<_> = spec.tables[0].measures().collect();

@@ -172,7 +172,8 @@ impl TimeUnit {
         }
     }
 
-    /// Returns the start of a unit. Years outside 1 to 9999 give an invalid date.
+    /// Returns the start of the unit with index `number`, where unit 0 contains 1970-01-01. Years outside 1 to 9999
+    /// give an invalid date.
     fn beginning(self, number: i64) -> Moment {
         let from_months = |months: i64| {
             let (year, month) = (1970 + months.div_euclid(12), months.rem_euclid(12) as u32 + 1);

@@ -16,7 +16,7 @@ use crate::query::QuerySpec;
 use crate::spec::JobSpec;
 use crate::version::Version;
 
-/// Lanes for one exact value.
+/// Number of lanes that one value occupies in an analysis without noise.
 const LIMBS: usize = 6;
 
 /// Bits of a value in one lane. The sum over 2,000 agencies then fits into 31 bits.
@@ -26,7 +26,7 @@ const LIMB_BITS: u32 = 19;
 /// part.
 const FIXED_POINT_ONE: f64 = (1_u64 << 60) as f64;
 
-/// Plans the rounds. Each may be charged once: see [`Job::spare_attempts`](crate::Job::spare_attempts).
+/// Plans the rounds. Each round has only one charged attempt: see [`Job::spare_attempts`](crate::Job::spare_attempts).
 pub(super) fn plan(job: &PlanInputs<'_>, query: &QuerySpec, shape: Shape) -> PlanResult {
     let parameters = job.wide_parameters(shape.length, 1.0, query.noise_multiplier);
     if !query.is_exact_analysis() {
@@ -63,7 +63,8 @@ impl JobSpec {
 }
 
 impl OperationPlan {
-    /// Returns the bound on one unit's contribution to a round of an analysis, and the number of values in it.
+    /// Returns the bound on one unit's contribution to a round of an analysis, and the number of values in that
+    /// contribution.
     #[must_use]
     pub fn analysis_vector(&self) -> (Sensitivity, usize) {
         match self.release() {
@@ -105,7 +106,8 @@ impl Plan {
     }
 }
 
-/// Splits a value into limbs with its sign, the least significant first. A value beyond 2^54 counts as that bound.
+/// Splits a value into limbs, the least significant first. Every limb has the value's sign. The magnitude is clamped to
+/// 2^54.
 fn split_into_limbs(value: f64) -> [i64; LIMBS] {
     let limit = (1_u128 << (LIMB_BITS * LIMBS as u32)) - 1;
     let fixed = (value * FIXED_POINT_ONE) as i128;

@@ -1,4 +1,4 @@
-//! The attribution operation: each named agency's influence on the gap between two groups.
+//! The attribution operation: a separate estimate of each agency's influence on the fairness gap between two groups.
 
 use tributary_dp::ReleaseParameters;
 

@@ -128,7 +128,8 @@ impl Plan {
         self.decode_with_noise(Operation::Attribution, state.kept_sums.as_ref()?.get(2)?)
     }
 
-    /// Converts a sum to real units. The noise assumes the full roster, which is an upper bound.
+    /// Converts a sum to real units. Also returns the noise standard deviation if all agencies contributed, which is an
+    /// upper bound.
     fn decode_with_noise(&self, kind: Operation, sum: &[i64]) -> Option<(Vec<f64>, f64)> {
         let planned = self.for_operation(kind)?;
         let values = sum.iter().map(|value| *value as f64 / planned.scale()).collect();

@@ -1,8 +1,9 @@
 //! Headroom for agencies' counts in the lanes, the modular integer elements of a masked vector.
 //!
-//! All agencies share a lane's range, so each contribution is limited by the plan's clamp. From version 9, measurement
-//! sums use a scale coarse enough for all counts to fit. In earlier versions a large table's counts could be clamped
-//! without other parties noticing. The plan and the sum show whether that may have happened.
+//! All agencies share a lane's range, so each contribution is limited by the plan's clamp. From manifest version 9,
+//! measurements (all operations except training and queries) use a scale coarse enough for all counts to fit. In
+//! earlier versions a large table's counts could be clamped without other parties noticing. The plan and the sum show
+//! whether that may have happened.
 
 use tributary_dp::{Unit, sample_size_bound};
 use tributary_secagg::Lanes;
@@ -11,13 +12,15 @@ use super::outline::PlanInputs;
 use crate::plan::OperationPlan;
 
 impl PlanInputs<'_> {
-    /// Bounds one agency's total in a coordinate, assuming its declared record count and an expected fraction `share`.
+    /// Bounds one agency's total in a coordinate, given the largest declared record count. `share` is the expected
+    /// fraction of the records that contributes.
     ///
     /// All records may fall into the same coordinate. Privacy units are sampled and held out (by hash) independently,
     /// so the bound fails with probability below 10^-13: less than once in 10^9 rounds for 2000 agencies.
     pub(super) fn max_coordinate_total(&self, clip_norm: f64, share: f64) -> f64 {
         let records = self.max_records as f64;
-        // The maximum contribution of one unit and of all units. For text, the declared count is already in units.
+        // The maximum contribution of one unit and of all units. For text, the declared count is already a number of
+        // privacy units.
         let (per_unit, total) = match self.spec.unit() {
             Unit::Silo => return clip_norm,
             _ if self.spec.data.text.is_some() => (clip_norm, clip_norm * records),

@@ -38,7 +38,7 @@ trait OperationKind {
 
 /// How a round accesses the state's model-sized vectors.
 pub(crate) enum StateAccess {
-    /// No access, except that an evaluation may keep the parameters as the best.
+    /// No access, except that an evaluation may copy the current parameters as those of the best model so far.
     Outline,
     /// Element-wise access, in which each coordinate depends only on its own sum: see [`training::step`].
     Coordinates,

@@ -15,8 +15,9 @@ use crate::release::schedule::Schedule;
 use crate::spec::JobSpec;
 use crate::version::{Version, has_holdout_split};
 
-/// Maximum records for which an ungrouped floating-point sum stays within [`FLOAT_ERROR`]. On larger tables, statistics
-/// and evaluations sample about this many, which suffices for means and rates and costs less privacy.
+/// Maximum records for which the rounding error of a single running floating-point sum stays within [`FLOAT_ERROR`]. On
+/// larger tables, statistics and evaluations sample about this many, which suffices for means and rates and costs less
+/// privacy.
 const MAX_MEASURED_RECORDS: u64 = 1 << 20;
 
 /// The inputs from which a job's operations are planned.
@@ -90,8 +91,9 @@ impl PlanInputs<'_> {
         }
     }
 
-    /// Calibrates a release for the whole cohort, if the job allows it. Evaluations and fairness rounds do not use
-    /// this: their stopping rules and verdicts assume one noise level, which is fixed before the first round.
+    /// Calibrates a release's noise for a cohort without dropouts, if the job allows it. Evaluations and fairness
+    /// rounds do not use this: their stopping rules and verdicts assume one noise level, which is fixed before the
+    /// first round.
     pub(super) fn adapt_to_cohort(&self, parameters: ReleaseParameters) -> ReleaseParameters {
         let adapts =
             self.version.adapts_attempts() && !self.spec.secure_aggregation.always_allow_dropouts;

@@ -10,9 +10,9 @@ use crate::model::state::{ModelState, Normalisation};
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
 
-/// A low but plausible variance of `u` for well-chosen bounds: a standard deviation of 0.1 of their width. A uniform
-/// distribution has 0.29, and a normal one with bounds at four standard deviations 0.125. If the noise floor is below
-/// this, an unmeasurable variance is due to the bounds.
+/// A low but plausible variance of `u` for well-chosen bounds: a standard deviation of 0.1 of their width. That ratio
+/// is 0.29 for a uniform distribution, and 0.125 for a normal one with bounds at four standard deviations. If the noise
+/// floor (the smallest measurable variance) is below this constant, a warning blames wide bounds and not the noise.
 const MIN_TYPICAL_VARIANCE: f64 = 0.04;
 
 pub(super) struct Statistics;
@@ -22,11 +22,11 @@ impl OperationKind for Statistics {
     /// averages to, the same norm.
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let moments = job.spec.data.numeric_count() * 3;
-        let counts = job.forest_grower.map(|grower| grower.statistics_shape());
-        let (dimension, squared_norm) = counts.unwrap_or((moments, moments as f64));
+        let forest_shape = job.forest_grower.map(|grower| grower.statistics_shape());
+        let (dimension, squared_norm) = forest_shape.unwrap_or((moments, moments as f64));
         let noise = job.spec.privacy.statistics_noise_multiplier;
         let parameters = job.wide_parameters(dimension, squared_norm.sqrt(), noise);
-        // These statistics become part of a tree model, so held-out records are excluded.
+        // For tree models, the statistics become part of the model, so held-out records are excluded.
         let holdout = job.forest_grower.and(job.spec.evaluation).map_or(0.0, |e| e.holdout);
         job.schedule.statistics.then(|| {
             let plan = job.plan_measurement(

@@ -33,7 +33,8 @@ fn noise_by_version() -> Vec<[(JobPrivacy, f64); 2]> {
     [stopping, states].map(compare_versions).into()
 }
 
-/// Up to version 11: a record can be held out in one round and trained on in another, if its table changes between them.
+/// Up to version 11, a record can be held out in one round and trained on in another, if its table changes between
+/// them.
 #[test]
 fn version_11_charges_training_and_evaluation_sequentially() {
     for [(job, ratio), _] in noise_by_version() {
@@ -61,7 +62,7 @@ fn version_12_composes_training_and_evaluation_in_parallel() {
 #[test]
 fn silo_and_noiseless_jobs_get_no_parallel_composition() {
     let toy = include_str!("../../../../simulations/scenarios/toy-job.toml");
-    let evaluated = |mode: &str| {
+    let composes_in_parallel = |mode: &str| {
         let mut spec = serde_json::to_value(JobSpec::from_toml(toy).unwrap()).unwrap();
         spec["evaluation"] = serde_json::json!({});
         spec["privacy"]["mode"] = mode.into();
@@ -81,7 +82,7 @@ fn silo_and_noiseless_jobs_get_no_parallel_composition() {
         is_partitioned
     };
     assert_eq!(
-        ["record", "record-local", "silo", "none"].map(evaluated),
+        ["record", "record-local", "silo", "none"].map(composes_in_parallel),
         [true, true, false, false]
     );
 }

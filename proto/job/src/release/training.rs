@@ -122,8 +122,8 @@ pub(crate) fn unrotate(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Opt
     Some(unrotated)
 }
 
-/// Updates the vectors of `next` and counts the round. They may be a chunk of the model if the round's sum and
-/// `unrotated` start at the same offset.
+/// Updates the vectors of `next` and counts the round. The vectors may be just a chunk of the model, provided that the
+/// round's sum and `unrotated` start at that chunk's offset.
 pub(crate) fn step(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut ModelState) {
     let Round { plan, spec, operation, state, sum, survivors } = *round;
     let training_round = plan.schedule.training_rounds_in(state.completed);

@@ -1,7 +1,7 @@
 //! How the messages of a conversation become one text: a model's chat template, reduced to fixed texts.
 //!
-//! A chat template is a Jinja program, and jobs carry no code. `simulate pin` runs the template once and records what it
-//! writes between each pair of roles, which every party can read.
+//! A chat template is a Jinja program, and jobs carry no code. `simulate pin` runs the template once and records the
+//! text that it writes between each pair of roles. The job contains only those texts, so every party can inspect them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -148,7 +148,7 @@ impl ChatFormat {
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         let field = "data.text.conversation";
         let are_short = self.texts().all(|text| text.len() <= MAX_PROMPT_BYTES);
-        require(are_short, field, "each text has at most 8,192 bytes")?;
+        require(are_short, field, "each text may have at most 8,192 bytes")?;
         require(self.trimmed.len() <= ChatRole::ALL.len(), field, "trimmed: name each role once")?;
         let has_exchange = self.start.user.is_some() && self.after_user.assistant.is_some();
         require(has_exchange, field, "needs start.user and after_user.assistant")

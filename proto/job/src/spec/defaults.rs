@@ -109,8 +109,8 @@ mod tests {
         let text = manifest.to_canonical().unwrap();
         assert!(text.contains("\"min_survivors\":3"), "{text}");
         assert_eq!(Manifest::from_canonical(&text).unwrap(), manifest);
-        let gap = r#","secure_aggregation":{"#;
-        let (before, rest) = text.split_once(gap).unwrap();
+        let section_start = r#","secure_aggregation":{"#;
+        let (before, rest) = text.split_once(section_start).unwrap();
         let without = format!("{before}{}", rest.split_once('}').unwrap().1);
         assert!(
             Manifest::from_canonical(&without).is_err(),
@@ -151,8 +151,8 @@ mod tests {
         assert_eq!(none.privacy.mode, PrivacyMode::None);
         let p = &none.privacy;
         assert_eq!((p.delta, p.clip_norm, p.sampling_rate), (1e-6, 10.0, 1.0));
-        let own = bare.replace("\"record\"", "\"none\"\nclip_norm = 3.0");
-        assert_eq!(JobSpec::from_toml(&own).unwrap().privacy.clip_norm, 3.0);
+        let with_clip_norm = bare.replace("\"record\"", "\"none\"\nclip_norm = 3.0");
+        assert_eq!(JobSpec::from_toml(&with_clip_norm).unwrap().privacy.clip_norm, 3.0);
         let nan = bare.replace("\"record\"", "\"none\"\nclip_norm = nan");
         assert!(JobSpec::from_toml(&nan).is_err());
         // A private job must specify its privacy target and its delta.

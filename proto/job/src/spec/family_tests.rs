@@ -54,8 +54,8 @@ fn every_family_rejects_unknown_settings() {
         let json = canonical_json(&model).unwrap();
         let family = format!("\"family\":\"{}\"", model.family().name());
         assert!(json.contains(&family), "{json}");
-        let more = json.replacen('{', "{\"more\":1,", 1);
-        let error = serde_json::from_str::<ModelSpec>(&more).unwrap_err().to_string();
+        let with_unknown_field = json.replacen('{', "{\"more\":1,", 1);
+        let error = serde_json::from_str::<ModelSpec>(&with_unknown_field).unwrap_err().to_string();
         assert!(error.contains("unknown field `more`"), "{error}");
     }
 }
@@ -75,7 +75,7 @@ fn unknown_family_error_lists_all_families() {
     }
 }
 
-/// A node looks for the trainer program at startup if its policy lists one of these families.
+/// A node looks for `tributary-trainer` at startup if its policy lists one of `LIBTORCH_FAMILIES`.
 #[test]
 fn policies_name_every_family_that_needs_the_trainer_program() {
     for (text, ..) in MISSPELLINGS {
@@ -121,7 +121,7 @@ fn a_network_that_does_not_fit_its_images_is_refused() {
 }
 
 #[test]
-fn times_to_an_event_need_durations_and_rising_intervals() {
+fn survival_job_needs_a_duration_and_increasing_intervals() {
     let assert_message = |from: &str, to: &str, expected: &str| {
         let error = error_after_replacing(SURVIVAL, from, to);
         assert!(error.contains(expected), "{error}");
@@ -222,12 +222,13 @@ fn assert_error_for(text: &str, from: &str, to: &str, expected: &str) {
     assert!(error.contains(expected), "{error}");
 }
 
+/// Takes a `masking` line followed by a `base` line, and returns the `base` line.
 fn base_only(both: &str) -> &str {
     both.split_once('\n').unwrap().1
 }
 
 #[test]
-fn an_encoder_learns_labels_from_scratch_or_by_adapters_on_any_tokens() {
+fn labelled_encoders_and_tokenizer_files_are_validated() {
     let labelled = MASKED_ENCODER_JOB
         .replace(
             "[data.text]",

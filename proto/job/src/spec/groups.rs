@@ -84,7 +84,8 @@ impl GroupSpec {
     }
 }
 
-/// Checks the columns of groups by themselves and against the other columns.
+/// Validates each group definition, and checks that its column is listed once and is neither the label nor the person
+/// column.
 pub(super) fn check(data: &DataSpec) -> Result<(), SpecError> {
     let mut errors = Mistakes::default();
     errors.require(data.groups.len() <= MAX_COLUMNS, "data.groups", "may have at most 8 columns");

@@ -251,6 +251,7 @@ impl JobSpec {
             }
         };
         // Checks across sections run only if each section is valid by itself.
+        // `errors.check` returns whether the check passed.
         let data =
             require_section("data", is_default(&self.data)).and_then(|()| self.data.validate());
         let data = errors.check(data.and_then(|()| self.data.check_label_for(&self.model)));
@@ -308,7 +309,7 @@ fn check_agencies(agencies: &[String], limit: usize) -> Result<(), SpecError> {
 /// Checks that a text is one printable line within the length limit.
 pub(crate) fn check_line(field: &str, text: &str, limit: usize) -> Result<(), SpecError> {
     let is_valid = text.chars().count() <= limit && text.chars().all(is_printable);
-    require(is_valid, field, format!("at most {limit} printable characters on one line"))
+    require(is_valid, field, format!("must be at most {limit} printable characters on one line"))
 }
 
 pub(crate) fn check_name(field: &str, name: &str) -> Result<(), SpecError> {

@@ -19,7 +19,7 @@ impl JobSpec {
             Some(column) => {
                 let problem = format!(
                     "{person} identifies persons, and {column} is read from the same column, because names are \
-                     case-insensitive: leave {column} out, or rename it if it is another one"
+                     case-insensitive: leave {column} out, or rename it if it is a different column"
                 );
                 Err(SpecError::new("data.person_column", problem))
             }

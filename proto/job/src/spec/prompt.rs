@@ -97,13 +97,13 @@ impl TextSpec {
             field,
             "the prompt and data.text.end may each have at most 8,192 bytes",
         )?;
-        let problem = "goes before an answer that is learned: leave it out where texts have a label or masked tokens";
+        let problem = "is for a model that generates text: leave it out if the texts have a label or masked tokens";
         require(generates_text, field, problem)?;
         parse_prompt(prompt).map_err(|problem| SpecError::new(field, problem))?;
         require(
             self.prompt_columns().count() <= MAX_COLUMNS,
             field,
-            "may refer to at most 64 cells",
+            "may have at most 64 column placeholders",
         )?;
         let person = data.person_column.as_deref();
         self.prompt_columns().try_for_each(|column| {

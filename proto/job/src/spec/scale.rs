@@ -62,7 +62,7 @@ impl Scale {
     }
 
     /// Returns the smallest value that scales to at least `input`, as an f32, the precision that other libraries use
-    /// for cells. Infinity if there is none.
+    /// for feature values. Infinity if there is none.
     #[must_use]
     pub fn min_value_for(&self, input: f32) -> f32 {
         self.exact_min_value_for(input) as f32

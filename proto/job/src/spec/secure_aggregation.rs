@@ -75,7 +75,8 @@ impl SecureAggregationSpec {
         Self { dropout_fraction, min_survivors: MIN_SURVIVORS, ..section }
     }
 
-    /// Selects the attempt behaviour of manifest version 12, so that attempts do not require a later version.
+    /// Reserves budget for spare attempts and always calibrates the noise for dropouts, as manifest version 12 does.
+    /// This section then does not require a later version.
     pub fn keep_attempts_of_version_12(&mut self) {
         (self.reserve_spare_attempts, self.always_allow_dropouts) = (true, true);
     }
@@ -90,7 +91,8 @@ impl SecureAggregationSpec {
         Self { reserve_spare_attempts: false, always_allow_dropouts: false, ..self.clone() }
     }
 
-    /// Whether the section allows an attempt that manifest version 12 does not have.
+    /// Whether the section allows empty rounds, or noise calibrated for a cohort without dropouts. Both need manifest
+    /// version 13.
     pub(crate) fn adapts_attempts(&self) -> bool {
         !(self.reserve_spare_attempts && self.always_allow_dropouts)
     }

@@ -89,7 +89,7 @@ pub enum TokenizerSpec {
 pub(crate) fn check_sha256(field: &str, text: &str) -> Result<(), SpecError> {
     let digit = |c: u8| c.is_ascii_digit() || (b'a'..=b'f').contains(&c);
     let is_hash = text.len() == 64 && text.bytes().all(digit);
-    require(is_hash, field, "a SHA-256 is 64 hex digits in lower case")
+    require(is_hash, field, "must be a SHA-256 hash: 64 hex digits in lower case")
 }
 
 impl TextSpec {
@@ -123,7 +123,7 @@ impl TextSpec {
         if self.pair.is_some() { self.context / 2 } else { self.context }
     }
 
-    /// Number of tokens, the mask token included where there is one.
+    /// Returns the vocabulary size, including the mask token if there is one.
     pub fn vocabulary(&self) -> u32 {
         let tokens = self.tokenizer.vocabulary();
         match self.tokenizer {

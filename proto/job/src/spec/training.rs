@@ -109,7 +109,8 @@ fn is_one(value: &f32) -> bool {
 }
 
 impl TrainingSpec {
-    /// Whether the server's rule has a second moment, which is as long as the model and part of every state.
+    /// Whether the server's optimiser keeps a second-moment vector, which is as long as the model and part of every
+    /// state.
     pub fn has_second_moment(&self) -> bool {
         self.server.is_some() || self.optimiser == OptimiserKind::Adam
     }
@@ -134,7 +135,7 @@ impl TrainingSpec {
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         let mut errors = Mistakes::default();
         let rounds = (1..=100_000).contains(&self.rounds);
-        errors.require(rounds, "training.rounds", "between 1 and 100,000");
+        errors.require(rounds, "training.rounds", "must be between 1 and 100,000");
         let text = "must be finite and positive";
         errors.require(is_valid_learning_rate(self.learning_rate), "training.learning_rate", text);
         let last = self.final_learning_rate.is_none_or(is_valid_learning_rate);

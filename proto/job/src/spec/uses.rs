@@ -12,7 +12,7 @@ use crate::family::graph::Target;
 pub struct FeatureUse<'a> {
     /// The feature.
     pub feature: &'a FeatureSpec,
-    /// The range of the feature's values; for a block, its columns.
+    /// The indices of this part within the feature's encoded values. For a block, these are column numbers.
     pub numbers: Range<usize>,
     /// Whether these values are targets rather than inputs.
     pub is_target: bool,
@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(uses, wanted.map(|(name, is_predicted)| (name.to_owned(), is_predicted)));
         assert_eq!(job.target_feature_mask(), [false, true, true]);
         job.model = ModelSpec::Graph(Graph { target: Some(Target::Inputs), ..network });
-        assert_eq!(job.target_feature_mask(), [true; 3], "an autoencoder");
+        assert_eq!(job.target_feature_mask(), [true; 3], "an autoencoder predicts every feature");
         let toy = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
         assert!(toy.feature_uses().iter().all(|each| !each.is_target));
         assert_eq!(toy.feature_uses().len(), toy.data.features.len());

@@ -1,7 +1,8 @@
 //! The legacy wording of the privacy guarantees and fairness explanations that model cards store.
 //!
 //! Releases 0.1.0 to 0.3.0 wrote this text, and jobs up to manifest version 12 still get it. Verification compares it
-//! word for word, so **never edit these literals**. The standard wording is beside each use, and says the same.
+//! word for word, so **never edit these literals**. Each caller also has the current wording, which has the same
+//! meaning.
 
 use crate::spec::PrivacyMode;
 
@@ -31,6 +32,8 @@ pub(crate) fn guarantee(mode: PrivacyMode) -> &'static str {
 
 // Explanations of fairness verdicts.
 
+// "Too far apart" means that the gap between two groups exceeds the fairness gate's limit. "Whatever noise and the
+// choice of records have done" means even after allowing for noise and sampling error.
 pub(crate) const GAPS_WITHIN_LIMIT: &str =
     "no two groups are too far apart, whatever noise and the choice of records have done";
 
@@ -41,6 +44,7 @@ pub(crate) fn gap_exceeds_limit(low: &str, high: &str) -> String {
     )
 }
 
+/// The estimated gap equals the limit, so more records would not make the verdict conclusive.
 pub(crate) fn gap_at_limit(low: &str, high: &str) -> String {
     format!(
         "{low} and {high} are just as far apart as they may be: no number of records decides \
@@ -48,6 +52,7 @@ pub(crate) fn gap_at_limit(low: &str, high: &str) -> String {
     )
 }
 
+/// If the estimates stay the same, `factor` times as many held-out records would make the verdict conclusive.
 pub(crate) fn remedy(low: &str, high: &str, factor: f64, alternative: &str) -> String {
     format!(
         "if the figures stay, {factor:.1} times as many held-out records would decide about \

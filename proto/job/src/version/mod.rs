@@ -217,8 +217,9 @@ impl Version {
         if self >= Self::WITH_LOSS_ACCOUNTANT { Accountant::Losses } else { Accountant::Renyi }
     }
 
-    /// Whether held-out and training units are charged separately (parallel composition). Nodes then keep the table on
-    /// which the split was first made. Up to version 11, a table could change during a job.
+    /// Whether held-out and training units are charged separately (parallel composition). Nodes then use the same table
+    /// for the whole job, so that no unit moves between the two parts. Up to version 11, a table could change during a
+    /// job.
     #[must_use]
     pub fn composes_in_parallel(self) -> bool {
         self >= Self::TWELVE
@@ -266,7 +267,7 @@ impl Version {
     }
 
     /// Whether the minimum standard deviation of a standardised column follows from the noise of its sums. In version 1
-    /// it was a hundredth of the bounds' half width.
+    /// that minimum was a hundredth of the bounds' half width.
     #[must_use]
     pub fn scales_by_noise(self) -> bool {
         self.0 >= 2

@@ -44,7 +44,7 @@ pub(super) static ALL: [Feature; 13] = [
     },
     Feature {
         is_used_by: |spec| {
-            spec.model.family().custom_network().is_some_and(|own| own.base.is_some())
+            spec.model.family().custom_network().is_some_and(|network| network.base.is_some())
         },
         field: "model.base",
         name: "custom networks with pretrained weights",
@@ -110,7 +110,7 @@ mod tests {
     use crate::version::Version;
 
     #[test]
-    fn a_job_of_a_project_needs_version_12_and_its_model_stays_there() {
+    fn project_job_needs_version_12_and_can_only_be_continued_in_its_project() {
         let plain = crate::plan::tests::job(JOB);
         let job = crate::plan::tests::job(&format!("project = \"cardio\"\n{JOB}"));
         assert_eq!(Version::minimum_for(job.spec()), Version::TWELVE);

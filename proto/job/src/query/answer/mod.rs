@@ -23,7 +23,8 @@ const MIN_ROWS: f64 = 10.0;
 /// Minimum size of a shown count, in standard deviations of its noise.
 const MIN_DEVIATIONS: f64 = 3.0;
 
-/// Standard deviations by which a suppressed count may exceed the threshold, with 97.5 % confidence.
+/// With 97.5 % confidence, the true value of a suppressed count exceeds the suppression threshold by at most this many
+/// standard deviations of its noise.
 const SUPPRESSION_MARGIN_DEVIATIONS: f64 = 2.0;
 
 /// The output of a query: columns, `HAVING`, `ORDER BY`, `LIMIT` and `OFFSET`.
@@ -159,7 +160,7 @@ fn suppression_threshold(noise: f64) -> f64 {
 }
 
 /// Bounds the likely maximum noise over n groups, in standard deviations: `sqrt(2 ln n)`, with the logarithm bounded by
-/// the bit length. A lower threshold would show empty groups.
+/// the bit length. A suppression threshold below this bound would show empty groups.
 fn largest_noise(groups: usize) -> f64 {
     let bits = usize::BITS - groups.leading_zeros();
     (2.0 * std::f64::consts::LN_2 * f64::from(bits)).sqrt()
@@ -211,20 +212,20 @@ impl QuerySpec {
     ) -> Result<Vec<Option<f64>>, SpecError> {
         let answer_rows = AnswerRows::new(self, accuracy)?;
         let mut sums = vec![0.0; answer_rows.layout.width];
-        for (tally, place) in self.tables.iter().zip(&answer_rows.layout.tables) {
+        for (tally, table_layout) in self.tables.iter().zip(&answer_rows.layout.tables) {
             let weight = f64::from(tally.weight.max(1));
-            let share = weight * rows / place.bands.saturating_sub(1).max(1) as f64;
-            for band in 0..place.bands {
+            let rows_per_band = weight * rows / table_layout.bands.saturating_sub(1).max(1) as f64;
+            for band in 0..table_layout.bands {
                 for (at, measure) in tally.measures().enumerate() {
                     let value = match measure {
                         // The last band holds missing values.
-                        Measure::Rows if place.bands > 1 && band + 1 == place.bands => 0.0,
-                        Measure::Rows | Measure::Product(_, [0, 0]) => share,
+                        Measure::Rows if table_layout.bands > 1 && band + 1 == table_layout.bands => 0.0,
+                        Measure::Rows | Measure::Product(_, [0, 0]) => rows_per_band,
                         // A uniform value in `[-1, 1]` has a mean square of one third.
-                        Measure::Product(_, [2, 0] | [0, 2]) => share / 3.0,
+                        Measure::Product(_, [2, 0] | [0, 2]) => rows_per_band / 3.0,
                         Measure::Product(..) | Measure::Missing(_) => 0.0,
                     };
-                    if let Some(sum) = sums.get_mut(place.offset + band * place.measures + at) {
+                    if let Some(sum) = sums.get_mut(table_layout.offset + band * table_layout.measures + at) {
                         *sum = value;
                     }
                 }
@@ -313,7 +314,7 @@ impl<'a> AnswerRows<'a> {
         Ok((shown, shows_merged_group.then_some(others)))
     }
 
-    /// Returns the least noisy row count among the tables without a filter.
+    /// Returns the least noisy row count among the tables without a filter, or else the first table's row count.
     fn group_size_count(&self) -> Result<Count, SpecError> {
         let rows_of = |table: u32| Sums::new(self.spec, &self.layout, table)?.rows();
         let all = (0..).zip(&self.spec.tables).filter(|(_, tally)| tally.filter.is_none());
@@ -322,6 +323,7 @@ impl<'a> AnswerRows<'a> {
         best.or_else(|| rows_of(0)).ok_or_else(|| SpecError::new("tables", "no rows are counted"))
     }
 
+    /// Returns the labels of the group with index `number`, one per grouping key.
     fn labels(&self, mut number: usize) -> Vec<Label> {
         let keys = self.spec.groups.iter().zip(&self.layout.keys).rev();
         let mut labels: Vec<Label> = keys
@@ -340,7 +342,7 @@ impl<'a> AnswerRows<'a> {
         compiled.ok_or_else(|| SpecError::new("answer", "reads a sum that no table has"))
     }
 
-    /// A formula's value without its interval; missing if it rests on too few rows.
+    /// A formula's value without its interval; `None` if it is computed from too few rows.
     fn value(&self, formula: &Formula, group: &Group) -> Option<f64> {
         let compiled = self.compile(formula).ok()?;
         let is_suppressed = self.suppression_bound(&compiled, group).is_some();
@@ -444,13 +446,13 @@ impl<'a> AnswerRows<'a> {
     /// because values are often round numbers or 0.
     fn replicates(&self, group: &Group, draws: &mut Draws) -> Vec<Vec<f64>> {
         let Accuracy { steps, deviation } = self.accuracy;
-        let noise = deviation * deviation * group.merged as f64;
+        let noise_variance = deviation * deviation * group.merged as f64;
         let mut drawn = vec![group.sums.clone(); DRAWS];
         for (at, rounded) in self.rounded.iter().enumerate() {
             // Stochastic rounding adds a variance of at most `1 / (4 steps^2)` per value.
-            let values =
+            let value_count =
                 rounded.and_then(|count| group.sums.get(count)).map_or(0.0, |n| n.max(0.0));
-            let deviation = (noise + values / (4.0 * steps * steps)).sqrt();
+            let deviation = (noise_variance + value_count / (4.0 * steps * steps)).sqrt();
             for (sums, deviate) in drawn.iter_mut().zip(draws.shuffled()) {
                 if let Some(sum) = sums.get_mut(at) {
                     *sum += deviation * deviate;

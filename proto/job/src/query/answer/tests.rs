@@ -8,9 +8,11 @@ use super::super::{Key, Operator, Tally};
 use super::*;
 use crate::version::Version;
 
+/// The fixed-point integer that represents one row.
 const STEPS: f64 = 1024.0;
 
-/// Counts and sums of x (scaled) for EWR, JFK, LGA, others, and rows without a port.
+/// Builds a total for the `by_port` query from each group's row count and sum of scaled x. The groups are EWR, JFK,
+/// LGA, unlisted ports and rows without a port.
 fn total(groups: [(f64, f64); 5]) -> Vec<i64> {
     let sums = groups.into_iter().flat_map(|(rows, x)| [rows, 0.0, x]);
     sums.map(|sum| (sum * STEPS) as i64).collect()
@@ -52,7 +54,7 @@ fn small_groups_are_merged_under_noise() {
     let (low, high) = within.unwrap();
     assert_eq!(value, Some(223.0));
     let width = 2.0 * 1.96 * 10.0 * 3.0_f64.sqrt();
-    assert!((high - low - width).abs() < 2.0, "the noise of three groups: {low} {high}");
+    assert!((high - low - width).abs() < 2.0, "the interval must reflect the noise of three groups: {low} {high}");
     // With little noise, the minimum group size is ten rows.
     let shown = spec.answer(&total, noisy(0.1)).unwrap();
     assert_eq!(names(&shown), ["EWR", "JFK", "LGA", OTHERS]);
@@ -63,6 +65,7 @@ fn suppressed_count_reports_only_an_upper_bound() {
     let total = total([(500.0, 100.0), (20.0, 1.0), (3.0, 0.0), (0.0, 0.0), (0.0, 0.0)]);
     let answer = by_port().answer(&total, noisy(20.0)).unwrap();
     assert_eq!(names(&answer), ["EWR", OTHERS]);
+    // The bound is 3 + 2 standard deviations, and merging four groups doubles the standard deviation of 20.
     let few = Figure { value: None, within: Some((0.0, 5.0 * 20.0 * 2.0)) };
     assert_eq!(figure(&answer.rows[1][1]), few);
     assert_eq!(
@@ -92,7 +95,8 @@ fn suppression_threshold_grows_with_the_number_of_groups() {
     assert_eq!(names(&spec.answer(&total, noisy(10.0)).unwrap()), ["Group(Number(2.0))", OTHERS]);
 }
 
-/// Measures how often a count of any size is either suppressed or covered by its interval.
+/// The reported interval contains the true count about 95 % of the time or more, whether or not the count is
+/// suppressed.
 #[test]
 fn intervals_cover_counts_near_the_suppression_threshold() {
     let spec = spec();
@@ -197,7 +201,7 @@ fn total_of_the_wrong_length_is_rejected() {
 }
 
 #[test]
-fn the_expected_width_is_that_of_the_noise() {
+fn expected_margins_reflect_noise_and_rounding() {
     let widths = spec().expected_margins(10_000.0, noisy(20.0)).unwrap();
     let (count, mean) = (widths[0].unwrap(), widths[1].unwrap());
     assert!((count - 1.96 * 20.0).abs() < 1.5, "{count}");
@@ -239,7 +243,8 @@ fn intervals_reach_their_nominal_coverage() {
     spec.validate().unwrap();
     let thresholds = Thresholds::solve(10, 0.2, 0.2, 3).unwrap();
     let release = Release::derive(&spec.release(&thresholds, 10_000, Version::NEWEST)).unwrap();
-    // 5,000 rows, 100 of them without x, whose mean is 5.5.
+    // Of 5,000 rows, 100 have no x, and the mean of x is 5.5. `u` and `v` are the sums of scaled x and y, and `uu`,
+    // `vv` and `uv` are the sums of their squares and products.
     let n = 4900.0;
     let (u, v, uu, vv, uv) = (0.1 * n, 0.2 * n, 0.2 * n, 0.3 * n, 0.15 * n);
     let mut sums = vec![5000.0, 100.0, u, uu, 100.0, u, v, uu, vv, uv];

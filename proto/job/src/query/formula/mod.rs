@@ -118,7 +118,9 @@ pub enum Operator {
     Over,
 }
 
-/// A formula with its sums resolved to vector indices.
+/// A formula with its sums resolved to vector indices. `n` counts the rows in which the columns are present, and
+/// `product` is the index of the sum of the two columns' products. For a quantile, `at` is the level, and `shift` is
+/// the index of the -1 or 1 that moves it to an end of its band (see `value`).
 #[derive(Debug)]
 pub(super) enum CompiledFormula<'a> {
     Number(f64),
@@ -188,7 +190,7 @@ fn sum_at(sums: &[f64], at: usize) -> f64 {
 
 impl CompiledFormula<'_> {
     /// Evaluates the formula for a group; `None` is NULL. The sums may be followed by -1 or 1 per table, which moves a
-    /// quantile to that end of its band.
+    /// quantile to the lower or upper end of its histogram band.
     pub(super) fn value(&self, sums: &[f64], labels: &[Label]) -> Option<f64> {
         match self {
             Self::Number(number) => Some(*number),
@@ -235,9 +237,9 @@ impl CompiledFormula<'_> {
                 let has_weight = weights > 1e-12 * weight.half * n;
                 has_weight.then(|| x.middle + x.half * (scaled / weights).clamp(-1.0, 1.0))
             }
-            Self::Quantile { counts, key: operand, at, shift, bounds } => {
+            Self::Quantile { counts, key, at, shift, bounds } => {
                 let cells = sums.get(counts.from..counts.from + counts.cells)?;
-                let value = quantile(cells, operand, *at, sum_at(sums, *shift))?;
+                let value = quantile(cells, key, *at, sum_at(sums, *shift))?;
                 Some(value.max(bounds.0).min(bounds.1))
             }
             Self::Root(operand) => operand.value(sums, labels).filter(|v| *v >= 0.0).map(f64::sqrt),
@@ -384,7 +386,7 @@ impl Formula {
             || self.parts().into_iter().any(Self::is_weighted)
     }
 
-    /// Number of formulas, this one included.
+    /// Returns the number of nodes in the expression tree, including the root.
     pub(super) fn size(&self) -> usize {
         1 + self.parts().into_iter().map(Self::size).sum::<usize>()
     }
@@ -409,7 +411,7 @@ pub(super) struct Sums<'a> {
     spec: &'a QuerySpec,
     tally: &'a Tally,
     place: TableLayout,
-    /// Number of sums per group. The tables' quantile shifts follow them.
+    /// Number of sums per group. In a noise replicate, the sums are followed by one quantile shift (-1 or 1) per table.
     width: usize,
 }
 

@@ -4,7 +4,8 @@ use super::super::tests::{moments, output, selection, spec};
 use super::super::{Accuracy, AnswerValue, Figure, Grid};
 use super::*;
 
-/// Rows (x, y): (1, -1), (3, 0), (8, 1), (8, 0.5), and one without x. On the scale of [-1, 1] x is -0.8, -0.4, 0.6, 0.6.
+/// Evaluates the formulas without noise on five rows (x, y): (1, -1), (3, 0), (8, 1), (8, 0.5), and one without x. On
+/// the scale of [-1, 1] x is -0.8, -0.4, 0.6, 0.6.
 fn evaluate_formulas(columns: &[Formula]) -> Vec<Option<f64>> {
     let mut spec = spec();
     let all = [[1, 0], [0, 1], [2, 0], [0, 2], [1, 1]];
@@ -20,9 +21,14 @@ fn evaluate_formulas(columns: &[Formula]) -> Vec<Option<f64>> {
     let columns = columns.map(|(at, formula): (u32, _)| output(&at.to_string(), formula.clone()));
     spec.answer = selection(columns.collect());
     spec.validate().unwrap();
+    // Table 0, with scaled values: the row count; the missing count and sums of x and x^2; then for the pair, the
+    // missing count and sums of x, y, x^2, y^2 and xy.
     let mut sums = vec![5.0, 1.0, 0.0, 1.52, 1.0, 0.0, 0.5, 1.52, 2.25, 1.7];
+    // Table 1: the rows in each of the ten bands, then the rows without x.
     sums.extend([0.0, 1.0, 0.0, 1.0, 0.0, 0.0, 0.0, 0.0, 2.0, 0.0, 1.0]);
+    // Table 2: the rows in which x is 1, 3, 8, unlisted and missing.
     sums.extend([1.0, 1.0, 2.0, 0.0, 1.0]);
+    // Table 3: the rows without and with x.
     sums.extend([1.0, 4.0]);
     let grid = Grid::finest(1000);
     let total: Vec<i64> = sums.iter().map(|sum| (sum * grid.steps() as f64) as i64).collect();
@@ -42,6 +48,7 @@ fn formulas_match_worked_examples() {
     let variance = |sample| Formula::Variance { table: 0, column: x(), sample };
     let correlation = |a, b| Formula::Correlation { table: 0, columns: [a, b] };
     let quantile = |table, at| Formula::Quantile { table, at };
+    // The sums of squared deviations are 38 for x and 2.1875 for y. The products of the deviations sum to 8.5.
     for (formula, expected) in [
         (Formula::Rows { table: 0 }, 5.0),
         (Formula::Rows { table: 1 }, 5.0),

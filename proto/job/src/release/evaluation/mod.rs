@@ -16,7 +16,7 @@ use crate::spec::JobSpec;
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EvaluationPoint {
-    /// The secure round, from 0.
+    /// The index among all rounds of the job, counted from 0.
     pub round: u32,
     /// Number of training rounds before this evaluation.
     pub trained: u32,
@@ -40,8 +40,8 @@ pub struct ModelSelection {
 }
 
 /// Minimum number of held-out persons at which an evaluation counts each person once. Counting all of a person's
-/// records up to the clip norm biases accuracy by up to 2 points. With fewer persons, the lower signal-to-noise ratio
-/// would cost more than that.
+/// records up to the clip norm biases accuracy by up to 2 percentage points. Counting each person once avoids this bias
+/// but lowers the signal-to-noise ratio, which is the larger error below this number of persons.
 const MIN_PERSONS_TO_COUNT_ONCE: f64 = 5000.0;
 
 pub(super) struct Evaluation;
@@ -76,7 +76,7 @@ impl Plan {
         self.for_operation(Operation::Evaluation)
     }
 
-    /// Which parameters a release of this state holds.
+    /// Returns which parameters would be released as the model if the job ended in this state.
     #[must_use]
     pub fn model_selection(&self, state: &ModelState) -> ModelSelection {
         let (completed_evaluations, planned_evaluations) =

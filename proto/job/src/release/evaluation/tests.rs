@@ -23,6 +23,7 @@ fn job(extra_toml: &str) -> Job {
 /// An evaluation sum with 1000 records, of which `correct` are classified correctly.
 fn sum(job: &Job, correct: i64) -> Vec<i64> {
     let scale = job.plan().evaluation().unwrap().scale();
+    // Four probability bins for the negative records, four for the positive records, and the sum of the losses.
     let records =
         [correct / 2, 0, 0, (1000 - correct) / 2, (1000 - correct) / 2, 0, 0, correct / 2, 50];
     records.iter().map(|v| (*v as f64 * scale) as i64).collect()
@@ -95,7 +96,7 @@ fn plateau_stops_the_job_and_the_best_model_is_released() {
     assert_eq!(
         (contributing_rounds(&state), contributing_rounds(&full_run)),
         (5, 13),
-        "up to the last training round"
+        "only the rounds up to the released model's last training round contribute"
     );
 }
 
@@ -113,8 +114,8 @@ fn keep_last_releases_the_final_parameters() {
 }
 
 #[test]
-fn evaluations_do_not_move_the_schedule_of_training() {
-    // The learning rate falls with training rounds and not with secure rounds.
+fn evaluations_do_not_advance_the_learning_rate_schedule() {
+    // The learning rate decays with the number of training rounds. Evaluation rounds do not count.
     let run_with_decay = |extra_toml: &str| {
         let text = crate::plan::tests::JOB
             .replace("learning_rate = 0.5", "learning_rate = 0.5\nfinal_learning_rate = 0.1")

@@ -8,7 +8,8 @@ use crate::operation::Operation;
 use crate::serde_defaults::is_default;
 use crate::spec::JobSpec;
 
-/// The fairness rounds after the last evaluation. The second and third run only if the model does not pass.
+/// The fairness rounds after the last evaluation. The second and third run only if the model does not pass the fairness
+/// gate.
 pub(crate) const FAIRNESS_OPERATIONS: [Operation; 3] =
     [Operation::Fairness, Operation::Direction, Operation::Attribution];
 
@@ -55,7 +56,7 @@ impl Schedule {
         Self { statistics, training, every, evaluations, queries, checks }
     }
 
-    /// Secure rounds in all.
+    /// Returns the total number of rounds of all operations.
     #[must_use]
     pub fn rounds(&self) -> u32 {
         self.rounds_before_fairness() + self.checks

@@ -128,7 +128,7 @@ impl DataSpec {
         self.text.is_some() && self.label.values == LabelValues::NextToken
     }
 
-    /// Whether rows have a label of their own.
+    /// Whether the data has a label column.
     pub fn has_label(&self) -> bool {
         self.label.values != LabelValues::NextToken
     }
@@ -232,7 +232,7 @@ impl DataSpec {
         errors.check(groups::check(self));
         if let Some(text) = &self.text {
             errors.check(text.validate(self));
-            let problem = "has no meaning with text: times to an event need columns";
+            let problem = "has no meaning with text: a time-to-event label needs tabular features";
             errors.require(self.label.duration.is_none(), "data.label.duration", problem);
             errors.check(self.validate_persons(&BTreeSet::new()));
             return errors.into_result();

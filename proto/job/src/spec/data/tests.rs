@@ -1,4 +1,5 @@
-//! Tests of labels, features and persons: both syntaxes, validation errors, and unchanged serialisation of older jobs.
+//! Tests of labels, features and persons: TOML and JSON parsing, validation errors, and unchanged serialisation of
+//! older jobs.
 
 use super::*;
 use tributary_ledger::canonical_json;
@@ -273,7 +274,7 @@ fn text_has_a_context_a_tokenizer_and_no_columns() {
 }
 
 #[test]
-fn a_time_to_an_event_has_a_duration_of_its_own() {
+fn time_to_event_label_needs_a_separate_duration_column() {
     let label = r#"{ column = "y", positive = "1", negative = "0", duration = "months" }"#;
     let text = BASIC_DATA.replace(r#"{ column = "y", positive = "1", negative = "0" }"#, label);
     let spec = parse(&text).unwrap();

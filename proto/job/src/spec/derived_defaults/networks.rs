@@ -29,7 +29,7 @@ const MAX_RATE_WITH_MOMENTUM: (f64, f64) = (10.0, 15.0);
 /// tables.
 const MOMENTUM: f32 = 0.9;
 
-/// Minimum and maximum default rounds. Each takes at least a fifth of a second.
+/// Minimum and maximum default rounds. A round takes at least a fifth of a second.
 const DEFAULT_ROUNDS_RANGE: (f64, f64) = (100.0, 400.0);
 
 /// The final learning rate as a fraction of the first. The noise of the last steps remains in the model.
@@ -167,7 +167,7 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
 
 /// Raises the default clip norm of a private tabular classifier, and lowers its learning rate by the same factor.
 ///
-/// Gradients of a rare class have norms of several times 1, so clipping at 1 makes the model underestimate that class's
+/// Gradients of a rare class have norms well above 1, so clipping at 1 makes the model underestimate that class's
 /// probability severalfold. Calibration rounds correct the remaining bias, and so allow a smaller norm with less noise.
 pub(super) fn widen_clip_norm(job: &mut JobSpec) {
     let uses_defaults =

@@ -52,7 +52,7 @@ fn explicit_settings_are_kept_and_defaults_adapt() {
     assert!(rounds.training.learning_rate > all_defaults.training.learning_rate);
     let rate = resolve("learning_rate = 0.5", "clip_norm = 3.0\n");
     assert_eq!((rate.training.learning_rate, rate.privacy.clip_norm), (0.5, 3.0));
-    // Setting only the learning rate keeps its original meaning: a constant rate without momentum.
+    // Setting only the learning rate gives a constant rate without momentum.
     assert_eq!((rate.training.final_learning_rate, rate.training.momentum), (None, 0.0));
     let momentum = resolve("momentum = 0.9", "sampling_rate = 0.25\n");
     assert_eq!((momentum.training.momentum, momentum.privacy.sampling_rate), (0.9, 0.25));

@@ -80,7 +80,7 @@ impl LabelFields {
                 example("min = 0, max = 250"),
                 example("counts = true, max = 40"),
             )),
-            _ => Err("data.label: needs either positive (and negative, if not every other value is), or classes, or the \
+            _ => Err("data.label: needs either positive (and optionally negative), or classes, or the \
                       bounds of a number (min and max), or counts with max"
                 .to_owned()),
         }

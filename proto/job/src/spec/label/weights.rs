@@ -3,12 +3,12 @@
 use super::{LabelSpec, LabelValues};
 use crate::spec::SpecError;
 
-/// Minimum ratio of two weights. A lighter class would be lost in the noise.
+/// Minimum ratio of the smallest class weight to the largest. A class with less weight would be lost in the noise.
 const MIN_WEIGHT_RATIO: f64 = 1e-4;
 
 impl LabelSpec {
     /// Returns the weight of each class in the order of the model's outputs (negative first for binary labels); the
-    /// largest is 1. Empty if all weights are equal.
+    /// largest is 1. Empty if the job sets no class weights.
     #[must_use]
     pub fn weights(&self) -> Vec<f64> {
         if self.class_weights.is_empty() {
@@ -82,7 +82,7 @@ impl LabelSpec {
             }
         }
         if self.weights().iter().any(|weight| *weight < MIN_WEIGHT_RATIO) {
-            refuse("the largest weight may be 10,000 times the smallest at most".to_owned())
+            refuse("the largest weight may be at most 10,000 times the smallest".to_owned())
         } else {
             Ok(())
         }

@@ -23,7 +23,7 @@ const PREFIX: &str = "query-";
 /// Hexadecimal digits of that hash.
 const NAME_HASH_DIGITS: usize = 12;
 
-/// A query's minimum number of survivors, if it has that many agencies. The sample policy requires this value.
+/// A query's minimum number of survivors, if it has that many agencies. The example node policy requires this value.
 pub const DEFAULT_QUERY_SURVIVORS: u16 = 5;
 
 impl JobSpec {
@@ -176,7 +176,7 @@ impl JobSpec {
         } else if self.privacy != privacy {
             let mode = privacy.mode.name();
             let problem = format!(
-                "a query sets only mode {mode:?} and delta: all other settings are derived from it"
+                "a query sets only mode {mode:?} and delta: all other settings are derived from the query"
             );
             errors.report("privacy", problem);
         }
@@ -228,7 +228,7 @@ fn name(
 /// Describes the query, truncated to the maximum description length.
 fn description(query: &QuerySpec, agencies: &[String]) -> String {
     let mut lines = query.describe(agencies);
-    // Drop the last line, which states what leaves an agency.
+    // Drop the last line, which describes the data that each agency sends.
     lines.pop();
     let text = printable(&lines.join(" "));
     if text.chars().count() > MAX_DESCRIPTION_CHARS {

@@ -81,7 +81,7 @@ fn toml_syntax_error_reports_its_line() {
 }
 
 #[test]
-fn a_jobs_reference_has_every_section_of_a_job() {
+fn settings_reference_lists_every_job_section() {
     let text = markdown::<JobSpec>(3);
     for section in [
         "`[data]`",

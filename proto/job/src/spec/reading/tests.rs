@@ -54,14 +54,14 @@ fn misspelled_key_does_not_hide_range_errors() {
     ]);
     let expected = [
         "training.learning_rat: unknown field `learning_rat`, did you mean `learning_rate`?",
-        "training.rounds: between 1 and 100,000",
+        "training.rounds: must be between 1 and 100,000",
         "training.learning_rate: must be finite and positive",
     ];
     assert_eq!(error_lines(&text), expected);
     // If one section cannot be parsed, the others are still checked.
     let text = job_with_changes(&[("hidden = [4]\n", ""), ("rounds = 10", "rounds = 0")]);
     let expected =
-        ["model.hidden: missing field `hidden`", "training.rounds: between 1 and 100,000"];
+        ["model.hidden: missing field `hidden`", "training.rounds: must be between 1 and 100,000"];
     assert_eq!(error_lines(&text), expected);
 }
 
@@ -72,5 +72,5 @@ fn manifest_validation_reports_only_the_first_error() {
     manifest.spec.privacy.delta = 1.0;
     assert_eq!(manifest.spec.validate().unwrap_err().others.len(), 1);
     let text = manifest.validate().unwrap_err().to_string();
-    assert_eq!(text, "job specification: training.rounds: between 1 and 100,000");
+    assert_eq!(text, "job specification: training.rounds: must be between 1 and 100,000");
 }

@@ -28,7 +28,7 @@ fn plan(spec: &JobSpec, records: u64, version: Version) -> Plan {
     Plan::derive(spec, &declared, version, false, [0; 32]).unwrap()
 }
 
-/// The most that an agency can add to one value, as a fraction of its record count.
+/// The largest expected total that an agency adds to one coordinate, as a fraction of its record count.
 const SHARES: [(Operation, f64); 5] = [
     (Operation::Statistics, 1.0),
     (Operation::Evaluation, 0.2),
@@ -59,8 +59,8 @@ fn before_version_9_only_clamped_counts_cause_a_warning() {
             kind.name()
         );
         assert!(found.starts_with(&wanted) && found.contains("upgraded"), "{found}");
-        assert_eq!(warning_for(&large, false), None, "{kind:?}: no value is that large");
-        assert_eq!(warning_for(&small, true), None, "{kind:?}: no table is that large");
+        assert_eq!(warning_for(&large, false), None, "{kind:?}: a sum below the clamp must give no warning");
+        assert_eq!(warning_for(&small, true), None, "{kind:?}: tables too small to reach the clamp must give no warning");
     }
     assert_eq!(warning(large.main(), 100, true), None);
     let newest = |records| Version::known_for(&spec, &[records; 100], false, 10);
@@ -126,7 +126,7 @@ fn person_level_query_gets_no_clamping_warning() {
 }
 
 proptest! {
-    /// A sample six standard deviations above its mean size is not clamped, even if it all falls into one value.
+    /// A sample six standard deviations above its mean size is not clamped, even if it all falls into one coordinate.
     #[test]
     fn counts_are_never_clamped_from_version_9(
         agencies in 3_usize..=2000, log_records in 3.0..8.0_f64, persons in any::<bool>(),

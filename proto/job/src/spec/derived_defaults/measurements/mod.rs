@@ -28,8 +28,8 @@ const ATTRIBUTION_SHARE: f64 = 0.08;
 /// training.
 const COMPETING_SHARE: f64 = 0.1;
 
-/// Share of the budget that held-out records spend in all. The margin covers what the accountant adds for discrete noise
-/// and for samples of very large tables.
+/// Total share of the budget for all rounds that read held-out records. The remaining 5 % covers what the accountant
+/// adds for discrete noise and for samples of very large tables.
 const HELD_OUT_SHARE: f64 = 0.95;
 
 /// Cap on the epsilon from which the budget is computed. At this value, measurements are nearly exact, and the
@@ -171,7 +171,8 @@ fn budget(job: &JobSpec) -> Option<f64> {
 }
 
 /// Solves `epsilon = mu^2 / 2 + mu sqrt(2 ln(1 / delta))` for mu (Bun and Steinke 2016, "Concentrated differential
-/// privacy", proposition 1.3, with rho = mu^2 / 2). It is a lower bound on what the target allows.
+/// privacy", proposition 1.3, with rho = mu^2 / 2). The result is a lower bound on the largest mu that meets the
+/// target.
 pub(super) fn concentrated_mu(epsilon: f64, delta: f64) -> f64 {
     let tail = 2.0 * (1.0 / delta.clamp(1e-300, 0.5)).ln();
     (tail + 2.0 * epsilon).sqrt() - tail.sqrt()

@@ -126,7 +126,7 @@ fn explicit_noise_is_kept_and_defaults_use_the_remaining_budget() {
 }
 
 #[test]
-fn a_job_without_a_target_and_a_manifest_keep_the_fixed_defaults() {
+fn fixed_defaults_apply_to_manifests_and_to_jobs_without_a_target_epsilon() {
     let given = job_toml(2.0, EVALUATION).replace("epsilon = 2.0", "noise_multiplier = 2.0");
     let mut manifest = serde_json::to_value(job(0.5, EVALUATION)).unwrap();
     manifest["privacy"].as_object_mut().unwrap().remove("statistics_noise_multiplier");
