@@ -110,7 +110,7 @@ mod tests {
     use crate::version::Version;
 
     #[test]
-    fn project_job_needs_version_12_and_can_only_be_continued_in_its_project() {
+    fn a_job_of_a_project_needs_version_12_and_its_model_stays_there() {
         let plain = crate::plan::tests::job(JOB);
         let job = crate::plan::tests::job(&format!("project = \"cardio\"\n{JOB}"));
         assert_eq!(Version::minimum_for(job.spec()), Version::TWELVE);
@@ -120,6 +120,7 @@ mod tests {
         );
         let older = crate::Manifest { version: 11, ..job.manifest().clone() };
         assert!(older.validate().unwrap_err().to_string().contains("knows no projects"));
+        // Only a job of the same project may continue training the project's model.
         let other = plain.spec().clone().in_project("other").unwrap();
         for next in [plain.spec(), &other] {
             let error = crate::model::start::check_continuation(job.manifest(), next)
