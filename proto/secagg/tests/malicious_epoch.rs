@@ -32,8 +32,8 @@ fn rng() -> ChaCha20Rng {
 #[test]
 fn node_rejects_a_forged_or_foreign_epoch_start() {
     let setup = Setup::new(four_node_thresholds());
-    let none = NodeSet::new(4);
-    let start = EpochStart::new(&setup.roster, &setup.aggregator, 4, 0, none.clone());
+    let no_exclusions = NodeSet::new(4);
+    let start = EpochStart::new(&setup.roster, &setup.aggregator, 4, 0, no_exclusions.clone());
     assert!(start.verify(&setup.roster).is_ok());
     let open = |start: &EpochStart| NodeEpochHello::open(&setup.node_configs[0], start, &mut rng());
     assert!(open(&start).is_ok());
@@ -44,10 +44,10 @@ fn node_rejects_a_forged_or_foreign_epoch_start() {
     // Different thresholds give a different roster, so no key is agreed.
     let other_thresholds = Thresholds { u_min: 4, ..four_node_thresholds() };
     let (other, _, _) = parties(other_thresholds);
-    let start = EpochStart::new(&other, &setup.aggregator, 4, 0, none);
+    let start = EpochStart::new(&other, &setup.aggregator, 4, 0, no_exclusions);
     assert_blames(open(&start), AGGREGATOR, "another job or roster");
-    let without_me = NodeSet::from_nodes(4, [NodeIndex(0)]);
-    let start = EpochStart::new(&setup.roster, &setup.aggregator, 4, 1, without_me);
+    let excludes_node_0 = NodeSet::from_nodes(4, [NodeIndex(0)]);
+    let start = EpochStart::new(&setup.roster, &setup.aggregator, 4, 1, excludes_node_0);
     assert_blames(open(&start), AGGREGATOR, "left this node out");
 }
 
@@ -275,7 +275,8 @@ fn node_rejects_substituted_peer_keys() {
     );
 }
 
-/// The complete graph uses no coins. Sending any is an attempt to choose the transcript.
+/// The complete graph uses no coins. An aggregator that sends coins anyway is trying to influence the epoch's
+/// transcript hash.
 #[test]
 fn node_rejects_coins_in_the_complete_graph() {
     let expected_text = "sent coins where the graph needs none";
@@ -286,7 +287,7 @@ fn node_rejects_coins_in_the_complete_graph() {
     );
 }
 
-/// The aggregator lets a bad key through: the peer that signed it is to blame.
+/// If the aggregator relays an invalid public key, the node blames the peer that signed it.
 #[test]
 fn bad_keys_of_a_peer_are_blamed_on_it() {
     let deliver_bad_keys = |change: fn(&mut PublicKeys)| {
@@ -308,7 +309,8 @@ fn bad_keys_of_a_peer_are_blamed_on_it() {
 
 // ---- encapsulations and confirmations
 
-/// Applies `change` to the encapsulations for node 0 and delivers them.
+/// Applies `change` to the ML-KEM encapsulations for node 0 and delivers them. In the node's reply, `without` lists the
+/// peers whose key confirmation failed.
 fn deliver_altered_kems(
     change: impl Fn(&mut EpochKems, &Setup),
 ) -> Result<(NodeEpoch, EpochDone), Fault> {

@@ -31,8 +31,8 @@ fn node_rejects_a_grant_with_too_few_or_uncommitted_nodes() {
     assert_refused(&outcome, "include nodes (4) outside the previous phase's set");
 }
 
-/// If the aggregator ignores a complaint, the node rejects the grant that includes the accused dealer, and so never
-/// masks against it.
+/// If the aggregator ignores a complaint, the node rejects the grant that includes the accused dealer (the sender of
+/// the invalid shares), and so never uses a pairwise mask with that dealer.
 #[test]
 fn node_rejects_a_grant_that_includes_an_accused_dealer() {
     let mut cluster = six_node_cluster();
@@ -78,7 +78,7 @@ fn conflicting_grants_yield_equivocation_evidence() {
     assert!(what.contains("two different UploadGrant messages in one context"), "{what}");
 }
 
-/// A second grant after the upload: the attempt is spent, and the node sends nothing new.
+/// A node uploads only one vector per attempt, so it sends nothing new if a second grant arrives after the upload.
 #[test]
 fn second_grant_after_the_upload_releases_nothing() {
     let mut cluster = cluster();
@@ -98,7 +98,7 @@ fn second_grant_after_the_upload_releases_nothing() {
     assert_eq!(evidence.verify(&cluster.roster).unwrap().0, Party::Aggregator);
 }
 
-/// Returns the verdict of the evidence that the victim's state machine holds.
+/// Verifies the evidence that the victim collected. Returns the guilty party and a description of its violation.
 fn verify_victim_evidence(outcome: &common::Outcome) -> (Party, String) {
     let evidence = outcome.nodes[&VICTIM].evidence().expect("a proof");
     evidence.verify(&cluster().roster).unwrap()

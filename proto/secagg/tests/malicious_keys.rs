@@ -19,7 +19,7 @@ use tributary_secagg::{
 };
 
 /// Runs epoch setup for eight nodes, tolerating three dropouts and one corrupt node. `change` alters the messages of
-/// `liar`.
+/// `liar`. Returns the epoch's members, the evicted nodes with the reasons, and each node's final state.
 fn run_epoch_with_liar(
     liar: u16,
     change: impl Fn(NodeMessage) -> Option<NodeMessage>,
@@ -65,7 +65,7 @@ fn one_bad_key_confirmation_evicts_both_peers() {
     let expected_text = |node| format!("its key confirmation and that of node {node} do not match");
     assert_eq!(evicted, [(2, expected_text(5)), (5, expected_text(2))]);
     let EpochSetupState::Done(epoch) = &states[&NodeIndex(5)] else {
-        panic!("node 5 has its keys")
+        panic!("node 5 must complete the epoch setup")
     };
     assert!(!epoch.keyed_peers().contains(NodeIndex(2)));
 }
@@ -78,7 +78,7 @@ fn many_bad_key_confirmations_evict_only_their_sender() {
     assert_eq!(evicted, [(2, expected_text)]);
 }
 
-/// The converse: a node falsely reports other nodes' valid confirmations as invalid.
+/// Returns a hook with which node 2 falsely reports the key confirmations of the nodes in `against` as invalid.
 fn false_report(against: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessage> {
     let setup = Setup::new(Thresholds::complete_graph(8, 0.1, 0.4, 5).unwrap());
     move |message| {
@@ -98,7 +98,7 @@ fn false_confirmation_report_evicts_at_most_one_honest_node() {
     assert_eq!(evicted.len(), 1, "only the node that accuses all others is evicted: {evicted:?}");
 }
 
-/// A node with a bad key is refused at its hello, and the others begin without it.
+/// The aggregator rejects a hello message with an invalid key, and the epoch is set up without its sender.
 #[test]
 fn bad_keys_are_refused_at_the_hello_and_the_others_go_on() {
     let setup = Setup::new(Thresholds::complete_graph(8, 0.1, 0.4, 5).unwrap());
@@ -192,17 +192,17 @@ fn the_aggregator_refuses_bad_encapsulations_and_goes_on() {
         let NodeMessage::EpochKem(kem) = kem else { panic!("expected encapsulations") };
         kems.push(kem);
     }
-    let mut refuse = |change: &dyn Fn(&mut EpochKem), expected_text: &str| {
+    let mut assert_rejected = |change: &dyn Fn(&mut EpochKem), expected_text: &str| {
         let mut kem = kems[0].clone();
         change(&mut kem);
         assert_blames(setup.server.handle(zero, kem.into()), Party::Node(zero), expected_text);
     };
-    refuse(&|kem| kem.parcels[0].ciphertext[0] ^= 1, "bad signature");
-    refuse(&|kem| drop(kem.parcels.pop()), "for other nodes than its peers");
-    refuse(&|kem| kem.parcels.swap(0, 1), "for other nodes than its peers");
-    refuse(&|kem| kem.transcript.0[0] ^= 1, "under another transcript");
-    refuse(&|kem| *kem = kems[1].clone(), "for other nodes than its peers");
-    refuse(&|kem| kem.parcels[1].from = NodeIndex(1), "bad signature");
+    assert_rejected(&|kem| kem.parcels[0].ciphertext[0] ^= 1, "bad signature");
+    assert_rejected(&|kem| drop(kem.parcels.pop()), "for other nodes than its peers");
+    assert_rejected(&|kem| kem.parcels.swap(0, 1), "for other nodes than its peers");
+    assert_rejected(&|kem| kem.transcript.0[0] ^= 1, "under another transcript");
+    assert_rejected(&|kem| *kem = kems[1].clone(), "for other nodes than its peers");
+    assert_rejected(&|kem| kem.parcels[1].from = NodeIndex(1), "bad signature");
     // The first message is accepted, and a different second one is rejected.
     assert!(setup.server.handle(zero, kems[0].clone().into()).unwrap().is_empty());
     assert!(setup.server.handle(zero, kems[0].clone().into()).unwrap().is_empty());

@@ -1,6 +1,7 @@
 //! Malicious nodes that acknowledge, reveal or attest wrong values, or send messages out of turn or in another node's
-//! name. Each is blamed, and the round continues without it. Commitments are in `malicious_dealing.rs`, uploads in
-//! `malicious_upload.rs`.
+//! name. Each is blamed, and the round continues without it. Invalid commitments are tested in `malicious_dealing.rs`,
+//! and invalid uploads in `malicious_upload.rs`. The last argument of `assert_cheater_evicted` states whether the
+//! cheating node's vector is still in the sum.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -53,7 +54,8 @@ fn invalid_acknowledgement_evicts_its_sender() {
     assert_eq!(outcome.node_certified.len(), 6, "{outcome:?}");
 }
 
-/// Runs a round in which the cheating node alters its revealed shares and signs them again.
+/// Runs a round in which the cheating node alters its revealed shares and signs them again. `dies` maps each node that
+/// drops out to the first kind of message that it fails to send.
 fn run_with_altered_shares(
     dies: BTreeMap<NodeIndex, Kind>,
     change: impl Fn(&mut UnmaskShares),
@@ -223,7 +225,7 @@ fn message_of_the_wrong_phase_evicts_its_sender() {
         "sent a UnmaskShares while the round was waiting for signatures",
         true,
     );
-    // A message of the set-up of an epoch, in this round's context.
+    // The node sends an epoch setup message with this round's context.
     let epoch = cheat(Kind::Ready, |_, message| {
         let context = message.context();
         let coin = [0; 32];

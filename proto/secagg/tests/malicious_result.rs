@@ -97,7 +97,7 @@ fn invalid_result_certificates_are_rejected() {
     let expected_text = "5 signatures where 4 make a quorum";
     assert_blames(signed_by_all.verify(roster), Party::Aggregator, expected_text);
     assert_eq!(signed_by_all.digest(), quorum.digest());
-    // Any quorum for one statement has the same digest.
+    // The certificate's digest does not depend on which quorum of nodes signed it.
     for left_out in 0..5 {
         let mut good = signed_by_all.clone();
         good.signatures.remove(left_out);
@@ -119,7 +119,7 @@ fn invalid_result_certificates_are_rejected() {
     for bad in bad {
         assert!(bad.verify(roster).is_err());
     }
-    // A signature for one purpose is worthless for another.
+    // A `SurvivorAck` signs a different statement, so its signature cannot be reused in a result certificate.
     let other = SurvivorAck {
         context: good.context,
         manifest: good.manifest_hash,

@@ -152,8 +152,8 @@ fn node_rejects_messages_not_signed_by_the_aggregator() {
 
 // ---- the relay of the shares
 
-/// A node cannot distinguish tampering by the aggregator from a bad dealer, so it complains and would continue without
-/// the dealer. Its vector is not in the sum, and the signed commit and relay convict the aggregator.
+/// The victim cannot distinguish tampering by the aggregator from a bad dealer, so it complains and would continue
+/// without the dealer. The victim's vector is not in the sum, and the signed commit and relay convict the aggregator.
 #[test]
 fn tampered_share_ciphertexts_convict_the_aggregator() {
     type Change = fn(&mut tributary_secagg::messages::ShareRelay);
@@ -203,7 +203,8 @@ fn tampered_share_ciphertexts_convict_the_aggregator() {
     }
 }
 
-/// If too few dealers remain, the node stops and names both suspects.
+/// If too few dealers remain, the node stops and names two suspects: the first dealer with invalid shares, and the
+/// aggregator.
 #[test]
 fn node_stops_if_too_many_share_ciphertexts_are_invalid() {
     let outcome = with_relay(|relay| {
@@ -258,7 +259,7 @@ fn node_rejects_shares_replayed_from_an_earlier_attempt() {
         relay: second.frame_to_node(0, Kind::ShareRelay),
     };
     assert_eq!(evidence.verify(&cluster.roster).unwrap().0, Party::Aggregator);
-    // The whole relay of the earlier attempt is of another context.
+    // Replaying the earlier attempt's entire `ShareRelay` fails too, because its context differs.
     let view = cluster.view(0, 2, 2);
     let script = common::Script {
         server: Some(Box::new(|node, message: ServerMessage| {

@@ -90,10 +90,10 @@ fn node_rejects_survivors_with_too_few_share_holders() {
         });
     assert_too_few_holders(&outcome, "survivors");
     let evidence = outcome.nodes[&VICTIM].evidence();
-    assert!(evidence.is_none(), "one manifest is no contradiction");
+    assert!(evidence.is_none(), "a single manifest cannot prove equivocation");
 }
 
-/// Shares that cannot be used count as holders that are missing.
+/// A peer whose shares the victim cannot decrypt no longer counts as a holder of the victim's shares.
 #[test]
 fn too_many_altered_ciphertexts_leave_too_few_holders() {
     let mut cluster = cluster();
@@ -113,7 +113,7 @@ fn too_many_altered_ciphertexts_leave_too_few_holders() {
     assert_eq!(fault.suspects(), [Party::Node(dealers[0]), Party::Aggregator]);
 }
 
-/// One complaint is tolerated: the pair is evicted, and the other nodes get their sum.
+/// One complaint is tolerated: the accuser and the accused dealer are evicted, and the other nodes get their sum.
 #[test]
 fn one_altered_ciphertext_evicts_both_peers() {
     let mut cluster = cluster();
@@ -159,7 +159,8 @@ fn roster_rejects_a_lowered_sparse_shamir_threshold() {
 
 // ---- malicious nodes
 
-/// Runs a round in which one node changes its messages of a kind.
+/// Runs a round in which `change` alters node 2's messages of the given `kind`. `change` also receives that node's
+/// peers.
 fn cheat(
     tap: &Tap,
     cluster: &mut Cluster,
@@ -231,7 +232,7 @@ fn no_subset_of_holders_convicts_an_honest_dealer() {
             }
         }
     }
-    // A node that is not a neighbour of the dealer holds nothing of its seeds.
+    // A node that is not a neighbour of the dealer holds no shares of the dealer's seeds.
     let peers = cluster.epochs[0].graph().peers(VICTIM);
     let non_peer = (1..16).find(|node| *node != 5 && !peers.contains(NodeIndex(*node))).unwrap();
     let evidence = Evidence::BadDealing {

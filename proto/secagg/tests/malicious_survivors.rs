@@ -53,6 +53,7 @@ fn node_rejects_survivors_outside_the_granted_set() {
 
 #[test]
 fn node_rejects_a_manifest_with_a_wrong_grant_or_roots() {
+    // P2 is the protocol's name for the set of nodes that were granted an upload.
     assert_refused(&with_manifest(|m| m.granted_hash = Digest::ZERO), "different P2");
     assert_refused(&with_manifest(|m| m.roots[0] = Digest::ZERO), "another root for this node");
     assert_refused(&with_manifest(|m| m.roots.swap(0, 1)), "another root for this node");
@@ -209,12 +210,12 @@ fn node_rejects_a_quorum_with_forged_signatures() {
     );
 }
 
-/// Only a quorum's number of signatures are verified and counted. A forged one beyond them has no effect, and one among
-/// them is detected.
+/// A node verifies signatures only until it has a quorum. A forged signature after that point has no effect, and one
+/// before it is detected.
 #[test]
 fn forged_signature_beyond_the_quorum_is_ignored() {
     let outcome = with_quorum(|quorum| quorum.signatures[4].1[0] ^= 1);
-    assert!(outcome.faults.is_empty(), "four good ones are a quorum: {outcome:?}");
+    assert!(outcome.faults.is_empty(), "four valid signatures are a quorum: {outcome:?}");
     let outcome = with_quorum(|quorum| {
         quorum.tags[0].1[0] ^= 1;
         quorum.signatures[4].1[0] ^= 1;
@@ -294,7 +295,7 @@ fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
         ..Script::default()
     };
     let outcome = run(&mut cluster, &view, &vectors, script);
-    assert!(outcome.faults.is_empty(), "seven are a quorum: {outcome:?}");
+    assert!(outcome.faults.is_empty(), "seven signatures are a quorum: {outcome:?}");
     // After a third dropout, the victim has only six valid signers. The others continue.
     let view = cluster.view(1, 0, 3);
     let mut dropouts = dropouts;
@@ -314,7 +315,7 @@ fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
 
 #[test]
 fn a_signature_without_its_pairwise_tag_does_not_count() {
-    // One wrong tag of five signers: a quorum of four remains.
+    // If one of the five signers has an invalid tag, a quorum of four remains.
     let outcome = with_quorum(|quorum| quorum.tags[0].1[0] ^= 1);
     assert!(outcome.faults.is_empty(), "{outcome:?}");
     let outcome = with_quorum(|quorum| {

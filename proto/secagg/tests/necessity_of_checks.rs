@@ -66,7 +66,7 @@ fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
         .collect();
     let self_seed_shares: Vec<_> =
         unchecked_nodes.iter().map(|node| node.self_share(VICTIM)).collect();
-    // The first answer is the honest one: the same shares that the real machines gave.
+    // The self seed shares of the unchecked nodes equal those that the real state machines revealed.
     for (holder, share) in &self_seed_shares {
         let NodeMessage::UnmaskShares(shares) = tap.sent_by(holder.0, Kind::UnmaskShares) else {
             panic!("expected shares")
@@ -75,10 +75,10 @@ fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
     }
     let escrow_key_shares: Vec<_> =
         unchecked_nodes.iter().map(|node| node.escrow_share(VICTIM)).collect();
-    let y = masked_vector(&tap, 0, &cluster, 5);
-    assert_ne!(y, vectors[0]);
+    let masked = masked_vector(&tap, 0, &cluster, 5);
+    assert_ne!(masked, vectors[0]);
     let commit = commit_of(&tap, 0);
-    let open = |self_seed_shares: &[_], escrow_key_shares: &[_]| {
+    let unmask = |self_seed_shares: &[_], escrow_key_shares: &[_]| {
         unmask_single_vector(
             &ctx,
             VICTIM,
@@ -86,18 +86,18 @@ fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
             &NodeSet::full(5),
             self_seed_shares,
             escrow_key_shares,
-            &y,
+            &masked,
         )
     };
     assert_eq!(
-        open(&self_seed_shares, &escrow_key_shares),
+        unmask(&self_seed_shares, &escrow_key_shares),
         vectors[0],
         "the victim's vector is recovered exactly"
     );
     // With one share too few, or shares of only one kind, the vector is not recovered.
-    assert_ne!(open(&self_seed_shares, &escrow_key_shares[..3]), vectors[0]);
-    assert_ne!(open(&self_seed_shares[..3], &escrow_key_shares), vectors[0]);
-    assert_ne!(open(&self_seed_shares, &self_seed_shares), vectors[0]);
+    assert_ne!(unmask(&self_seed_shares, &escrow_key_shares[..3]), vectors[0]);
+    assert_ne!(unmask(&self_seed_shares[..3], &escrow_key_shares), vectors[0]);
+    assert_ne!(unmask(&self_seed_shares, &self_seed_shares), vectors[0]);
 
     // The real state machine reveals its shares once and rejects every further request.
     for ask in [ask_with_another_quorum, ask_with_another_manifest] {
@@ -231,18 +231,18 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
             (NodeIndex(holder), share.0)
         })
         .collect();
-    let y = masked_vector(&tap, 0, &cluster, 5);
+    let masked = masked_vector(&tap, 0, &cluster, 5);
     let all = NodeSet::full(4);
-    let x = unmask_single_vector(
+    let recovered = unmask_single_vector(
         &with_victim.context,
         VICTIM,
         &commit_of(&tap, 0),
         &all,
         &self_seed_shares,
         &escrow_key_shares,
-        &y,
+        &masked,
     );
-    assert_eq!(x, vectors[0], "the victim's vector is recovered although every node is honest");
+    assert_eq!(recovered, vectors[0], "the victim's vector is recovered although every node is honest");
 
     // `Roster::new` rejects these thresholds. With valid thresholds, neither pair of nodes is a quorum.
     let members = cluster.roster.members.clone();
@@ -289,7 +289,7 @@ fn without_the_survivor_floor_the_sum_is_one_vector() {
     assert_eq!(survivors, NodeSet::from_nodes(4, [VICTIM]));
     assert_eq!(sum, vectors[0]);
 
-    // Sound thresholds abort the attempt at the third dropout, and the last node rejects a manifest that lists it
+    // With valid thresholds, the same dropouts abort the attempt, and the last node rejects a manifest that lists it
     // alone.
     let mut sound = Cluster::new(4, 0.0, 0.25, 3);
     let dropout_script = Script { dies_before, ..Script::default() };
@@ -318,17 +318,17 @@ fn without_the_one_vector_rule_a_difference_is_recovered() {
     let tap = Tap::default();
     run(&mut cluster, &view, &vectors, tap.script());
     let y = masked_vector(&tap, 0, &cluster, 3);
-    // A node without the check: it would put the very same masks on another vector.
+    // A node without the check would add the same masks to another vector.
     let mask: Vec<u32> = y.iter().zip(&vectors[0]).map(|(y, x)| y.wrapping_sub(*x)).collect();
     let other = [5u32, 6, 7];
     let again: Vec<u32> = mask.iter().zip(other).map(|(mask, x)| mask.wrapping_add(x)).collect();
     for ((first, second), (x, x2)) in y.iter().zip(&again).zip(vectors[0].iter().zip(other)) {
-        assert_eq!(first.wrapping_sub(*second), x.wrapping_sub(x2), "no key was needed");
+        assert_eq!(first.wrapping_sub(*second), x.wrapping_sub(x2), "the masks cancel");
     }
 
     // The real state machine masks once, wipes the seeds, and can only resend the same bytes.
-    let mut again = self::cluster();
-    let (mut outcome, grant) = run_until(&mut again, Kind::UploadGrant);
+    let mut fresh_cluster = self::cluster();
+    let (mut outcome, grant) = run_until(&mut fresh_cluster, Kind::UploadGrant);
     let machine = outcome.nodes.get_mut(&VICTIM).unwrap();
     machine.handle(grant).unwrap();
     let fault = machine.provide_vector(other.to_vec()).unwrap_err();

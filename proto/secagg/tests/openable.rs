@@ -1,5 +1,6 @@
 //! Tests that every node in the sparse graph keeps enough share holders, from epoch setup to the survivor set, and
-//! tests of upload scheduling.
+//! tests upload scheduling. A node set is *openable* if it contains enough share holders to reconstruct the seeds of
+//! each of its members.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -158,10 +159,11 @@ fn epoch_neither_awaits_nor_accepts_an_uninvited_node() {
     for node in invited.iter() {
         server.handle(node, hello(&cluster.node_configs[usize::from(node.0)])).unwrap();
     }
-    assert_eq!(server.waiting_for(), invited, "the others go on");
+    assert_eq!(server.waiting_for(), invited, "the invited nodes enter the next phase");
 }
 
-/// The aggregator awaits all uploads, but only nodes with a turn block it. It reports the progress of each.
+/// The aggregator awaits all uploads, but only nodes that have been asked to upload (that have a *turn*) count as
+/// blocking the phase. It reports how many chunks it has received from each of them.
 #[test]
 fn only_nodes_with_an_upload_turn_block_the_phase() {
     let mut cluster = common::attack::six_node_cluster();
@@ -217,7 +219,7 @@ fn only_nodes_with_an_upload_turn_block_the_phase() {
     server.handle(VICTIM, first.clone()).unwrap();
     assert_eq!(server.upload_progress(VICTIM), Some(1));
     server.handle(VICTIM, first.clone()).unwrap();
-    assert_eq!(server.upload_progress(VICTIM), Some(1), "a repetition is no progress");
+    assert_eq!(server.upload_progress(VICTIM), Some(1), "a repeated chunk is not counted");
     for message in upload {
         server.handle(VICTIM, message).unwrap();
     }

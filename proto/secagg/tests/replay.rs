@@ -15,7 +15,7 @@ use tributary_secagg::{
     RoundStart, RoundView, ServerMessage, ServerOutput, ServerRound, Thresholds, context,
 };
 
-/// The aggregator's start of an attempt, signed.
+/// Returns the `RoundStart` for `view` and `cohort`, signed by the aggregator.
 fn signed_start(cluster: &Cluster, view: &RoundView, cohort: NodeSet) -> RoundStart {
     let ctx = context(&cluster.roster, &cluster.facts.transcript, view, &cohort);
     RoundStart { context: ctx, epoch: 1, view: view.clone(), cohort, signature: [0; 64] }
@@ -34,7 +34,7 @@ fn node_rejects_replayed_rounds_and_attempts() {
         let ServerMessage::RoundStart(start) = tap.sent_to(0, Kind::RoundStart) else { panic!() };
         starts.push(start);
     }
-    // The same attempt, an earlier attempt of the round, an earlier round.
+    // The node rejects its latest attempt, an earlier attempt of the same round, and an earlier round.
     let earlier = cluster.view(4, 3, 2);
     starts.push(signed_start(&cluster, &earlier, NodeSet::full(5)));
     for start in starts {
@@ -42,12 +42,12 @@ fn node_rejects_replayed_rounds_and_attempts() {
         let expected_text = "this node is past round 5 attempt 2";
         assert_blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, expected_text);
     }
-    // More attempts than the job has.
+    // It also rejects an attempt beyond the limit per round. Attempts are numbered from 0.
     let view = cluster.view(6, MAX_ATTEMPTS, 2);
     let start = signed_start(&cluster, &view, NodeSet::full(5));
     let expected_text = "opened attempt 4 of round 6; the job allows 4";
     assert_blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, expected_text);
-    // A refused start leaves the epoch as it was: the next honest one works.
+    // A rejected `RoundStart` leaves the epoch state unchanged, so the next valid one is accepted.
     let view = cluster.view(6, 0, 2);
     let start = signed_start(&cluster, &view, NodeSet::full(5));
     assert!(cluster.open_node(VICTIM, start, &view).is_ok());
@@ -70,7 +70,7 @@ fn node_rejects_a_round_of_an_earlier_epoch() {
         Party::Aggregator,
         "context differs",
     );
-    assert!(old.open_node(VICTIM, replayed, &view).is_ok(), "it was good in its own epoch");
+    assert!(old.open_node(VICTIM, replayed, &view).is_ok(), "the start is valid in its own epoch");
 }
 
 /// The aggregator starts the same (round, attempt) with two different cohorts. A node joins only one of them, so at
@@ -101,7 +101,7 @@ fn two_cohorts_of_one_attempt_cannot_both_reach_a_quorum() {
         let identity = &cluster.identities[usize::from(node)];
         (NodeIndex(node), identity.sign(&statement.0))
     };
-    // Node 2's signature for the other cohort is worthless here, so one is missing.
+    // Node 2's signature for the other cohort is invalid in this context, so the quorum lacks one signature.
     let statement = quorum_statement(&one.context);
     let quorum = vec![
         signed(0, statement),
@@ -208,9 +208,9 @@ fn no_bit_of_the_ready_depends_on_the_vector() {
 }
 
 /// This crate cannot detect a rollback of its stored state. An older copy reopens the attempt, and the caller must
-/// prevent that with its budget ledger and anchored log. Even so, the seeds are fresh and the encryption of the shares
-/// is randomised, so the two commits leak nothing. The second commit convicts the node of equivocation instead of
-/// entering a sum.
+/// prevent that with its budget ledger and a log whose head is also stored elsewhere. Even so, the seeds are fresh and
+/// the encryption of the shares is randomised, so the two commits leak nothing. The second commit convicts the node of
+/// equivocation instead of entering a sum.
 #[test]
 fn commit_after_a_restored_backup_is_fresh_and_detected() {
     let mut cluster = cluster();
@@ -234,7 +234,7 @@ fn commit_after_a_restored_backup_is_fresh_and_detected() {
     for (one, other) in first.entries.iter().zip(&second.entries) {
         assert_eq!(one.parcel.edge_tag, other.parcel.edge_tag);
         assert_ne!(one.sealed_edge, other.sealed_edge);
-        assert_ne!(one.parcel.sealed_shares[..12], other.parcel.sealed_shares[..12], "nonces");
+        assert_ne!(one.parcel.sealed_shares[..12], other.parcel.sealed_shares[..12], "the nonces must differ");
         assert_ne!(one.parcel.self_share_hash, other.parcel.self_share_hash);
     }
     assert_ne!(first.self_commitment, second.self_commitment);

@@ -1,4 +1,5 @@
-//! Unfinished uploads in scratch space. No storage failure leaves a partial vector in an unmasked sum.
+//! Tests the scratch space, in which the aggregator keeps the chunks of unfinished uploads so that it can subtract them
+//! from the sum if their sender drops out. No storage failure leaves a partial vector in an unmasked sum.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 

@@ -1,8 +1,8 @@
-//! One round, step by step, written to be read.
+//! A step-by-step tutorial on one round of secure aggregation.
 //!
-//! Five agencies sum their vectors. One of them loses its connection between the
-//! grant and its upload. Read this file from top to bottom to learn what is sent
-//! when, what a node's program has to do, and what the aggregator sees.
+//! Five agencies sum their vectors. One of them loses its connection after it is granted permission to upload, but
+//! before it uploads. Read this file from top to bottom to learn what is sent when, what a node's program has to do,
+//! and what the aggregator sees.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -86,9 +86,9 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     let relays = collect(&mut server, commits);
     assert_eq!(server.phase(), ServerPhase::Training);
 
-    // Each node receives its shares, and proof that a quorum is in
-    // the same context. Bad shares would be found now. Then the machine asks for
-    // the vector; in the real system training has been running meanwhile.
+    // Each node receives its shares, and proof that a quorum is in the same context. Invalid shares would be detected
+    // here. The state machine then asks its caller for the vector, which a real node has been computing in the
+    // meantime.
     let node_outputs = deliver(&mut nodes, relays);
     assert!(node_outputs.iter().all(|(_, output)| *output == NodeOutput::VectorNeeded));
 
@@ -163,7 +163,7 @@ fn five_nodes_complete_a_round_with_one_dropout() {
         assert_eq!(owners, [DROPOUT]);
     }
 
-    // With b the aggregator removes the survivors' self masks. With z it opens the dropout's edges and removes the
+    // With b the aggregator removes the survivors' self masks. With z it decrypts the dropout's edges and removes the
     // pairwise masks that did not cancel.
     let results = collect(&mut server, shares);
     let sum = results
@@ -191,8 +191,8 @@ fn five_nodes_complete_a_round_with_one_dropout() {
         attestations.extend(outputs.into_iter().map(|output| (node, output)));
     }
 
-    // Four signatures on one state certify the result. Only now may a model be
-    // released, and the next round rests on this certificate.
+    // Four signatures on one state certify the result. Only now may a model be released, and the next round's context
+    // includes this certificate's digest.
     let certificates = collect(&mut server, attestations);
     assert_eq!(server.phase(), ServerPhase::Certified);
     let mut digests = Vec::new();

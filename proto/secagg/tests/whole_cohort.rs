@@ -23,7 +23,8 @@ fn strict_cluster(aggregator_is_honest: bool) -> Cluster {
     cluster
 }
 
-/// Runs an attempt in which node 4 drops out before sending this message. Also returns whether any share was revealed.
+/// Runs an attempt in which node 4 drops out instead of sending its message of the kind `before`. Also returns whether
+/// any share was revealed.
 fn with_dropout(cluster: &mut Cluster, before: Kind) -> (Outcome, bool) {
     let (vectors, view, tap) = (cluster.vectors(3), cluster.view(0, 0, 3), Tap::default());
     let dies_before = BTreeMap::from([(NodeIndex(4), before)]);

@@ -78,8 +78,8 @@ fn every_frame_round_trips_and_nothing_else_decodes() {
     }
 }
 
-/// Every truncation, an extra byte and a foreign version are refused; a changed
-/// byte is refused or gives a message with exactly those bytes.
+/// Asserts that every truncation, an extra byte and a different protocol version are rejected. A frame with a changed
+/// byte must be rejected or re-encode to the same bytes. `decode` decodes a frame and encodes it again.
 fn assert_corruption_is_handled(
     bytes: &[u8],
     decode: impl Fn(&[u8]) -> Result<Vec<u8>, DecodeError>,
@@ -120,6 +120,7 @@ fn sample_messages_cover_every_kind() {
     kinds.extend(server_messages().iter().map(|m| m.kind() as u8));
     kinds.sort_unstable();
     kinds.dedup();
+    // The first range is the kinds of node messages, and the second those of aggregator messages.
     let expected: Vec<u8> = (0x01..=0x0c).chain(0x40..=0x4d).collect();
     assert_eq!(kinds, expected);
 }
@@ -172,6 +173,7 @@ fn only_lane_widths_of_1_to_32_bits_decode() {
 fn flags_other_than_zero_or_one_are_rejected() {
     let mut bytes = node_message(Kind::RoundCommit).encode();
     let at = HEADER_BYTES + 32 + 32;
+    // The byte after the two seed commitments is the presence flag of `own_share_hashes`.
     assert_eq!(bytes[at], 1);
     for flag in [2, 0x81, u8::MAX] {
         bytes[at] = flag;
@@ -201,6 +203,8 @@ fn unknown_abort_reasons_are_rejected() {
 #[test]
 fn node_indices_outside_the_roster_are_rejected() {
     let outside = DecodeError::Malformed("a node index lies outside the roster");
+    // `at` is the byte offset of a node index. A hash or share takes 32 bytes, a signature 64, and a list length or
+    // node index 2.
     let check_node_frame = |kind, at: usize| {
         let mut bytes = node_message(kind).encode();
         bytes[at..at + 2].copy_from_slice(&MEMBERS.to_le_bytes());
@@ -283,7 +287,7 @@ fn decoder_enforces_size_limits() {
         ServerMessage::decode(&long.encode(), &limits()),
         Err(DecodeError::Malformed(expected_text))
     );
-    // Every frame of the largest roster fits as well, and no roster makes it larger.
+    // Every frame of the largest roster fits as well, and a roster size above `MAX_ROSTER` does not raise the limits.
     let largest = Limits::for_members(MAX_ROSTER);
     assert!(largest.max_frame > usize::from(MAX_ROSTER) * (KEM_KEY_BYTES + 200));
     assert!(largest.max_frame < 1 << 22);

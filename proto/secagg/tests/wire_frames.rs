@@ -127,7 +127,7 @@ pub fn node_messages() -> Vec<NodeMessage> {
         })
         .into(),
         commit(Some([digest("own self"), digest("own escrow")])).into(),
-        // In the sparse graph.
+        // In the sparse graph, a node keeps no shares of its own seeds.
         commit(None).into(),
         signed(Complaint {
             context,
@@ -170,7 +170,7 @@ pub fn node_messages() -> Vec<NodeMessage> {
     ]
 }
 
-/// One of every message of the aggregator.
+/// Returns one aggregator message of every kind.
 pub fn server_messages() -> Vec<ServerMessage> {
     let context = digest("context");
     let signature = [0; 64];

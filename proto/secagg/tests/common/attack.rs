@@ -46,6 +46,7 @@ pub fn attack(
     attack_with(BTreeMap::new(), kind, change)
 }
 
+/// Like `attack`, but each node in `dies_before` drops out instead of sending the given kind of message.
 pub fn attack_with(
     dies_before: BTreeMap<NodeIndex, Kind>,
     kind: Kind,
@@ -74,7 +75,8 @@ pub fn attack_in(
     run(cluster, &view, &vectors, script)
 }
 
-/// Asserts that the victim blames the aggregator with a message containing `expected_text`, and sends nothing further.
+/// Asserts that the victim blames the aggregator with a message containing `expected_text`, and that it ends without a
+/// certified result.
 #[track_caller]
 pub fn assert_refused(outcome: &Outcome, expected_text: &str) {
     let fault = outcome.faults.get(&VICTIM).unwrap_or_else(|| panic!("accepted: {outcome:?}"));
@@ -83,7 +85,7 @@ pub fn assert_refused(outcome: &Outcome, expected_text: &str) {
     assert!(!outcome.node_certified.contains(&VICTIM));
 }
 
-/// Asserts that a call failed and blamed this party with a message containing `expected_text`.
+/// Asserts that a call failed and blamed `who` with a message containing `expected_text`.
 #[track_caller]
 pub fn assert_blames<T>(result: Result<T, Fault>, who: Party, expected_text: &str) {
     let fault = result.err().unwrap_or_else(|| panic!("accepted; expected: {expected_text}"));
@@ -91,7 +93,7 @@ pub fn assert_blames<T>(result: Result<T, Fault>, who: Party, expected_text: &st
     assert!(fault.to_string().contains(expected_text), "{fault}");
 }
 
-/// Asserts that a call failed with a dispute between this node and the aggregator.
+/// Asserts that a call failed with a dispute between `node` and the aggregator.
 #[track_caller]
 pub fn assert_disputes<T>(result: Result<T, Fault>, node: u16, expected_text: &str) {
     let fault = result.err().unwrap_or_else(|| panic!("accepted; expected: {expected_text}"));
@@ -100,7 +102,7 @@ pub fn assert_disputes<T>(result: Result<T, Fault>, node: u16, expected_text: &s
     assert!(fault.to_string().contains(expected_text), "{fault}");
 }
 
-/// Asserts that the victim stops, unable to determine whether this node or the aggregator is at fault.
+/// Asserts that the victim stops, unable to determine whether `node` or the aggregator is at fault.
 #[track_caller]
 pub fn assert_disputed(outcome: &Outcome, node: u16, expected_text: &str) {
     let fault = outcome.faults.get(&VICTIM).unwrap_or_else(|| panic!("accepted: {outcome:?}"));
@@ -108,7 +110,7 @@ pub fn assert_disputed(outcome: &Outcome, node: u16, expected_text: &str) {
     assert!(!outcome.node_certified.contains(&VICTIM));
 }
 
-/// Changes the victim's manifest and signs it again.
+/// Runs a round in which the survivor manifest for the victim is altered and signed again.
 pub fn with_manifest(change: impl Fn(&mut SurvivorManifest)) -> Outcome {
     attack(Kind::SurvivorManifest, |aggregator, message| {
         let ServerMessage::SurvivorManifest(mut manifest) = message else { unreachable!() };
@@ -126,7 +128,7 @@ pub fn restrict_survivors(manifest: &mut SurvivorManifest, survivors: NodeSet) {
     manifest.survivors = survivors;
 }
 
-/// Changes the victim's start of the round and signs it again.
+/// Runs a round in which the `RoundStart` for the victim is altered and signed again.
 pub fn with_start(change: impl Fn(&mut RoundStart)) -> Outcome {
     attack(Kind::RoundStart, |aggregator, message| {
         let ServerMessage::RoundStart(mut start) = message else { unreachable!() };
@@ -156,6 +158,7 @@ pub fn with_grant(granted: &[u16]) -> Outcome {
     })
 }
 
+/// Runs a round in which the `SurvivorQc` (a quorum's signatures on the survivor manifest) for the victim is altered.
 pub fn with_quorum(change: impl Fn(&mut SurvivorQc)) -> Outcome {
     attack(Kind::SurvivorQc, |_, message| {
         let ServerMessage::SurvivorQc(mut quorum) = message else { unreachable!() };
@@ -207,7 +210,9 @@ pub fn only_upload(outputs: Vec<NodeOutput>) -> Upload {
 /// A recording of all messages of a round, as they were sent.
 #[derive(Default)]
 pub struct Tap {
+    /// The aggregator's messages, each with its recipient.
     pub server: RefCell<Vec<(NodeIndex, ServerMessage)>>,
+    /// The nodes' messages, each with its sender.
     pub node: RefCell<Vec<(NodeIndex, NodeMessage)>>,
 }
 

@@ -40,7 +40,8 @@ pub struct Setup {
     pub start: EpochStart,
     pub hellos: Vec<EpochHello>,
     nodes: BTreeMap<NodeIndex, NodeEpochHello>,
-    /// All coins and the peers' keys, as the aggregator has them for each node.
+    /// The aggregator's `EpochPeers` message to each node, which contains all coins and the public keys of that node's
+    /// peers.
     pub peers: BTreeMap<NodeIndex, EpochPeers>,
 }
 
@@ -108,7 +109,8 @@ impl Setup {
         states
     }
 
-    /// Advances all nodes through encapsulation, and returns each with the parcels relayed to it.
+    /// Advances all nodes through encapsulation, and returns each with the parcels (ML-KEM ciphertexts with key
+    /// confirmations) relayed to it.
     pub fn kems(&mut self) -> Vec<(NodeEpochKem, EpochKems)> {
         let (mut states, mut relayed) = (Vec::new(), Vec::new());
         for (node, state) in (0u16..).map(NodeIndex).zip(self.deliver_hellos_to_all()) {

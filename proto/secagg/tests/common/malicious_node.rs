@@ -64,7 +64,8 @@ pub fn with_altered_commit_and_dropouts(
 }
 
 /// Asserts that the cheating node is evicted with a reason containing `expected_text`, and that the other nodes get
-/// their sum. The sum includes its vector if the upload was complete.
+/// their sum. `in_the_sum` states whether the sum must include the cheating node's vector, as it does after a complete
+/// upload.
 #[track_caller]
 pub fn assert_cheater_evicted(
     (outcome, vectors): Round,

@@ -33,11 +33,12 @@ pub struct Cluster {
     pub node_configs: Vec<NodeConfig>,
     pub server: ServerConfig,
     pub epochs: Vec<NodeEpoch>,
+    /// The aggregator's public information about the epoch, such as its members and transcript hash.
     pub facts: EpochFacts,
     pub rng: ChaCha20Rng,
 }
 
-/// Parties with keys derived from their position, and their roster.
+/// Returns a roster, the nodes' signing identities and the aggregator's signing identity. The keys are deterministic.
 pub fn parties(thresholds: Thresholds) -> (Arc<Roster>, Vec<Arc<Identity>>, Arc<Identity>) {
     let identity = |number: u16| {
         let seed = hash("test identity", &[&number.to_le_bytes()]).0;
@@ -95,7 +96,7 @@ pub fn epoch_setup_step(
 }
 
 /// Runs epoch setup to completion. `tamper` may modify or withhold a node's messages. Deadlines expire when no messages
-/// remain.
+/// remain. Returns the aggregator's state machine, each node's final state and all of the aggregator's outputs.
 pub fn key_agreement(
     node_configs: &[NodeConfig],
     server: &ServerConfig,
@@ -264,9 +265,11 @@ pub struct Script<'a> {
 /// The observed outcome of an attempt.
 #[derive(Debug, Default)]
 pub struct Outcome {
+    /// The sum that the aggregator unmasked, and the nodes whose vectors are in it.
     pub unmasked: Option<(Vec<u32>, NodeSet)>,
     pub certified: Option<ResultQc>,
     pub aborted: Option<Abort>,
+    /// The reason for each eviction.
     pub evicted: BTreeMap<NodeIndex, String>,
     /// Evidence against evicted nodes.
     pub evidence: BTreeMap<NodeIndex, Evidence>,
@@ -327,8 +330,11 @@ pub fn run_cohort(
 enum Event {
     ToNode(NodeIndex, ServerMessage),
     ToServer(NodeIndex, NodeMessage),
+    /// The node's caller supplies the vector.
     Provide(NodeIndex),
+    /// The node's caller confirms the budget charge, which releases the upload.
     Release(NodeIndex),
+    /// The node's caller supplies the new state hash for signing.
     Attest(NodeIndex),
 }
 
@@ -541,7 +547,7 @@ impl RoundSimulation<'_, '_> {
     }
 }
 
-/// A vector's words as 32-bit numbers.
+/// Returns a vector's elements as 32-bit words.
 pub fn words(lanes: &Lanes) -> Vec<u32> {
     match lanes {
         Lanes::Narrow(words) => words.iter().map(|word| u32::from(*word)).collect(),

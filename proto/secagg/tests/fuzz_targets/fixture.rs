@@ -30,15 +30,17 @@ pub struct Fixture {
     pub node_configs: Vec<NodeConfig>,
     pub server: ServerConfig,
     pub facts: EpochFacts,
-    /// The nodes' epochs before the round.
+    /// Each node's serialised key epoch, from before the round.
     pub epochs: Vec<Vec<u8>>,
     pub view: RoundView,
     pub vectors: Vec<Vec<u32>>,
-    /// Frames of the round for node 0.
+    /// The frames that the aggregator sent to node 0 during the round.
     pub to_node: Vec<Vec<u8>>,
-    /// All nodes' frames of the round.
+    /// The frames that the nodes sent during the round, each with its sender.
     pub to_server: Vec<(NodeIndex, Vec<u8>)>,
+    /// The `EpochStart` frame.
     pub setup_start: Vec<u8>,
+    /// The frames that the nodes sent during epoch setup, each with its sender.
     pub setup_to_server: Vec<(NodeIndex, Vec<u8>)>,
     /// The aggregator's frames during epoch setup.
     pub setup_of_server: Vec<Vec<u8>>,
@@ -63,7 +65,7 @@ pub struct SetUp {
     pub facts: Option<EpochFacts>,
     epochs: BTreeMap<NodeIndex, NodeEpoch>,
     to_server: Vec<(NodeIndex, Vec<u8>)>,
-    of_server: Vec<Vec<u8>>,
+    from_server: Vec<Vec<u8>>,
 }
 
 /// Runs epoch setup with real state machines. `tamper` returns the messages that a node receives in place of each
@@ -76,11 +78,11 @@ pub fn set_up(
     let mut rng = ChaCha20Rng::seed_from_u64(11);
     let (mut machine, out) = ServerEpoch::open(server, 1, NodeSet::new(NODES));
     let mut states: BTreeMap<NodeIndex, EpochSetupState> = BTreeMap::new();
-    let (mut to_server, mut of_server) = (Vec::new(), Vec::new());
+    let (mut to_server, mut from_server) = (Vec::new(), Vec::new());
     let mut queue: VecDeque<(NodeIndex, ServerMessage)> = sends(out).into();
     for _ in 0..4 {
         while let Some((node, message)) = queue.pop_front() {
-            of_server.push(message.encode());
+            from_server.push(message.encode());
             for message in tamper(node, message) {
                 let config = &node_configs[usize::from(node.0)];
                 let Some(answer) = step(config, &mut states, node, message, &mut rng) else {
@@ -99,7 +101,7 @@ pub fn set_up(
         _ => None,
     };
     let epochs = states.into_iter().filter_map(done).collect();
-    SetUp { facts: machine.facts().cloned(), epochs, to_server, of_server }
+    SetUp { facts: machine.facts().cloned(), epochs, to_server, from_server }
 }
 
 fn step(
@@ -192,9 +194,9 @@ impl Fixture {
             setup.epochs.values().map(|epoch| epoch.to_secret_bytes().to_vec()).collect();
         let mut fixture = Self {
             limits: Limits::for_members(NODES),
-            setup_start: setup.of_server[0].clone(),
+            setup_start: setup.from_server[0].clone(),
             setup_to_server: setup.to_server,
-            setup_of_server: setup.of_server,
+            setup_of_server: setup.from_server,
             to_node: Vec::new(),
             to_server: Vec::new(),
             certificate: ResultQc {

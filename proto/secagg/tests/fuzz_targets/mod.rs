@@ -60,6 +60,7 @@ fn machine_corpus() -> Vec<Vec<u8>> {
             for place in 0..12usize {
                 let mut program = vec![mode];
                 program.resize(1 + place, 0);
+                // For a corruption, the bytes after the opcode give its offset (40, as a `u16`) and XOR mask (1).
                 program.extend([opcode, 40, 0, 1, 0xff, 0xfe, 7, 9]);
                 programs.push(program);
             }
@@ -284,7 +285,8 @@ fn execute_node_outputs(fixture: &Fixture, machine: &mut NodeRound, outputs: Vec
     }
 }
 
-/// A node's epoch setup uses fresh keys and cannot be replayed, so the other parties run for real.
+/// A node's epoch setup uses fresh keys and cannot be replayed, so this runs the other parties' state machines instead
+/// of using recorded frames.
 fn node_in_set_up(mut changes: MutationScript<'_>) {
     let fixture = fixture();
     fixture::set_up(&fixture.node_configs, &fixture.server, |node, message| {
@@ -370,7 +372,7 @@ fn server_in_round(mut changes: MutationScript<'_>) {
     assert!(machine.waiting_for().is_empty(), "the round must end once all deadlines have passed");
 }
 
-/// Asserts that the aggregator's outputs are valid.
+/// Asserts that the aggregator's outputs are valid. `honest` means that no node has re-signed an altered message.
 fn check_server_outputs(
     fixture: &Fixture,
     machine: &mut ServerRound,

@@ -6,7 +6,9 @@ use tributary_secagg::{Digest, Identity, NodeIndex, NodeSet, ServerMessage, hash
 /// The node that is attacked.
 pub const VICTIM: NodeIndex = NodeIndex(3);
 
-/// An attack in which the aggregator alters and re-signs one kind of message, with a word of the expected rejection.
+/// An attack in which the aggregator alters one kind of message. The first field is a substring of the Python node's
+/// expected rejection. The second takes the aggregator's signing key and a message, and returns the replacement
+/// messages, or `None` to keep the message.
 pub struct Lie(pub &'static str, pub fn(&Identity, &ServerMessage) -> Option<Vec<ServerMessage>>);
 
 /// Defines an attack that replaces each message of one kind with the result of an expression.
@@ -40,8 +42,8 @@ pub const LIES: [Lie; 17] = [
     }),
     lie!("more signatures than make a quorum", ShareRelay, |by, relay| {
         let statement = quorum_statement(&relay.context);
-        let fourth = Identity::from_seed(&hash("test identity", &[&4u16.to_le_bytes()]).0);
-        relay.quorum.push((NodeIndex(4), fourth.unwrap().sign(&statement.0)));
+        let node_4 = Identity::from_seed(&hash("test identity", &[&4u16.to_le_bytes()]).0);
+        relay.quorum.push((NodeIndex(4), node_4.unwrap().sign(&statement.0)));
         relay.signed_by(by).into()
     }),
     lie!("shares of other nodes", ShareRelay, |by, relay| {
@@ -52,6 +54,7 @@ pub const LIES: [Lie; 17] = [
         grant.granted = NodeSet::from_nodes(5, [NodeIndex(0), VICTIM]);
         grant.signed_by(by).into()
     }),
+    // A node accepts at most 16 upload requests (turns) per attempt.
     Lie("a turn too often", |_, message| {
         (message.kind() == Kind::UploadTurn).then(|| vec![message.clone(); 17])
     }),
@@ -124,6 +127,7 @@ pub const SETUP_LIES: [Lie; 9] = [
         roll.hellos[0].coin = Digest::ZERO;
         roll.into()
     }),
+    // A revealed coin (a node's randomness for the graph) differs from the one that the node committed to.
     lie!("not the hidden one", EpochPeers, |_by, peers| {
         peers.coins[0].1[0] ^= 1;
         peers.into()

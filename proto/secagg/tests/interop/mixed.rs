@@ -49,7 +49,7 @@ pub struct MixedCluster {
 impl MixedCluster {
     pub fn new(python: &Path, thresholds: Thresholds, python_nodes: &[u16], plan: &Plan) -> Self {
         let (roster, identities, aggregator) = parties(thresholds);
-        let player = |(node, identity): (u16, &Arc<Identity>)| {
+        let start_node = |(node, identity): (u16, &Arc<Identity>)| {
             if python_nodes.contains(&node) {
                 let configuration = configuration(&roster, node, plan);
                 return TestNode::Python(Python::start(python, &configuration));
@@ -58,11 +58,11 @@ impl MixedCluster {
                 NodeConfig::new(roster.clone(), NodeIndex(node), identity.clone()).unwrap();
             TestNode::Rust(Box::new(RustNode::new(config, plan)))
         };
-        let players = (0u16..).zip(&identities).map(player).collect();
+        let nodes = (0u16..).zip(&identities).map(start_node).collect();
         let server = ServerConfig::new(roster.clone(), aggregator.clone()).unwrap();
-        let gone = NodeSet::new(thresholds.n);
+        let dropouts = NodeSet::new(thresholds.n);
         let plan = plan.clone();
-        Self { roster, aggregator, server, nodes: players, plan, facts: None, dropouts: gone }
+        Self { roster, aggregator, server, nodes, plan, facts: None, dropouts }
     }
 
     /// Delivers a message to a node and returns its replies. The script may make the node drop out before, while or
@@ -84,7 +84,7 @@ impl MixedCluster {
         let lied = lie.is_some();
         let mut answers = Vec::new();
         let substitute = match &script.substitute {
-            Some((at, hook)) if *at == node => hook(&self.aggregator, message),
+            Some((recipient, hook)) if *recipient == node => hook(&self.aggregator, message),
             _ => None,
         };
         for message in lie.or(substitute).unwrap_or_else(|| vec![message.clone()]) {
@@ -203,10 +203,10 @@ impl MixedCluster {
 
     /// Stops the nodes and returns their logs.
     pub fn end(self) -> Vec<Vec<String>> {
-        let notes = |player| match player {
+        let log_of = |node| match node {
             TestNode::Rust(rust_node) => rust_node.notes,
             TestNode::Python(python) => python.end(),
         };
-        self.nodes.into_iter().map(notes).collect()
+        self.nodes.into_iter().map(log_of).collect()
     }
 }

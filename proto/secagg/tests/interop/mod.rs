@@ -39,8 +39,8 @@ impl ExpectedLogs {
 }
 
 fn dropout_script(nodes: &[(u16, Kind)]) -> Script<'static> {
-    let gone_at = nodes.iter().map(|(node, kind)| (NodeIndex(*node), *kind)).collect();
-    Script { drops_out_at: gone_at, ..Script::default() }
+    let drops_out_at = nodes.iter().map(|(node, kind)| (NodeIndex(*node), *kind)).collect();
+    Script { drops_out_at, ..Script::default() }
 }
 
 const EVERY_KIND: [Kind; 8] = [
@@ -73,6 +73,7 @@ fn python_nodes_interoperate_with_dropouts_at_every_step() {
         let (python_node, rust_node) = if at % 2 == 0 { (1, 4) } else { (3, 0) };
         let mut script =
             dropout_script(&[(python_node, kind), (rust_node, EVERY_KIND[(at + 3) % 8])]);
+        // Only round 5 has a vector of two chunks, so only its upload can be interrupted between chunks.
         script.interrupted_upload = (at == 5).then_some(NodeIndex(1));
         let (quorum, evicted) = cluster.run(at, &script);
         let lost = NodeSet::from_nodes(5, [python_node, rust_node].map(NodeIndex));
@@ -147,20 +148,20 @@ fn python_node_rejects_tampered_round_messages() {
         assert!(cluster.dropouts.contains(VICTIM), "round {at}");
     }
     // The Python node signs one survivor manifest and then receives a conflicting one.
-    let twice: Hook<'_> = Box::new(|aggregator, message| {
+    let second_manifest: Hook<'_> = Box::new(|aggregator, message| {
         let ServerMessage::SurvivorManifest(manifest) = message else { return None };
         let mut second = manifest.clone();
         second.granted_hash = Digest::ZERO;
         Some(vec![message.clone(), second.signed_by(aggregator).into()])
     });
-    cluster.run(LIES.len(), &Script { lie: Some((VICTIM, twice)), ..Script::default() });
+    cluster.run(LIES.len(), &Script { lie: Some((VICTIM, second_manifest)), ..Script::default() });
     let mut logs = cluster.end().swap_remove(usize::from(VICTIM.0));
     assert_eq!(logs.pop().unwrap(), "refused two different SurvivorManifest messages");
     assert_eq!(logs.len(), LIES.len(), "{logs:?}");
-    for (note, Lie(expected_text, _)) in logs.iter().zip(&LIES) {
+    for (log_line, Lie(expected_text, _)) in logs.iter().zip(&LIES) {
         assert!(
-            note.starts_with("refused ") && note.contains(expected_text),
-            "{note}, not {expected_text}"
+            log_line.starts_with("refused ") && log_line.contains(expected_text),
+            "{log_line}, not {expected_text}"
         );
     }
 }
@@ -175,7 +176,7 @@ fn python_node_ignores_late_turns_and_repeated_chunks() {
     let mut cluster = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
     cluster.set_up_epoch(&Script::default());
     let sum = RefCell::new(None);
-    let again: Hook<'_> = Box::new(|_, message| {
+    let add_late_messages: Hook<'_> = Box::new(|_, message| {
         let turn = UploadTurn { context: message.context(), first_chunk: 0 };
         let late = match message.kind() {
             Kind::SumChunk => {
@@ -188,7 +189,7 @@ fn python_node_ignores_late_turns_and_repeated_chunks() {
         };
         Some(vec![message.clone(), late])
     });
-    let script = Script { substitute: Some((VICTIM, again)), ..Script::default() };
+    let script = Script { substitute: Some((VICTIM, add_late_messages)), ..Script::default() };
     let (quorum, evicted) = cluster.run(0, &script);
     assert!(evicted.is_empty() && cluster.dropouts.is_empty());
     let mut expected = ExpectedLogs(vec![Vec::new(); 5]);
@@ -268,13 +269,14 @@ fn aggregator_acts_on_the_python_nodes_complaint() {
         };
         assert_eq!(evicted, NodeSet::from_nodes(7, [NodeIndex(0), VICTIM]));
         assert_eq!(summed_nodes, Some(NodeSet::from_nodes(7, [1, 2, 4, 5, 6].map(NodeIndex))));
+        // The victim complained about node 0. Abort reason 11 is `AbortReason::Evicted`.
         assert_eq!(logs[usize::from(VICTIM.0)], ["complained 0", "aborted 11"]);
         assert!(logs[1].len() == 1 && logs[1] == logs[2]);
     }
 }
 
-/// With too few usable dealers left, the Python node sends its complaint before it stops. Its three disputes exceed C =
-/// 1, so it is treated as the corrupt node.
+/// With too few usable dealers left, the Python node sends its complaint before it stops. It is in dispute with three
+/// nodes although at most one node is corrupt, so it is treated as the corrupt node.
 #[test]
 fn python_node_sends_its_complaint_before_stopping() {
     let Some((evicted, summed_nodes, logs)) =
@@ -290,7 +292,7 @@ fn python_node_sends_its_complaint_before_stopping() {
     assert_eq!((complained.as_str(), &stopped[..8]), ("complained 0 2 4", "stopped "));
 }
 
-/// The known answers of `tests/vectors` are computed again by the second implementation.
+/// The Python implementation recomputes the known-answer test vectors in `tests/vectors`.
 #[test]
 fn python_implementation_reproduces_the_test_vectors() {
     let Some(python) = python() else { return };

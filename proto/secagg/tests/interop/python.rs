@@ -71,7 +71,7 @@ pub fn program(python: &Path, script: &str) -> Command {
     command
 }
 
-/// A node in another process.
+/// A Python node that runs as a child process.
 pub struct Python {
     child: Child,
     input: ChildStdin,
@@ -102,7 +102,7 @@ impl Python {
             if self.output.read_exact(&mut length).is_err() {
                 let mut stderr_text = String::new();
                 self.child.stderr.take().unwrap().read_to_string(&mut stderr_text).unwrap();
-                panic!("the program ended: {stderr_text}");
+                panic!("the Python node exited unexpectedly: {stderr_text}");
             }
             if length == [0; 4] {
                 return answers;

@@ -46,6 +46,7 @@ pub struct RustNode {
     /// Index of the current round in the plan.
     round_index: usize,
     rng: ChaCha20Rng,
+    /// The node's log, in the Python node's format: one line per certified round.
     pub notes: Vec<String>,
 }
 
@@ -61,7 +62,7 @@ impl RustNode {
         let outputs = match message {
             ServerMessage::RoundStart(start) => {
                 let Some(EpochSetupState::Done(epoch)) = &mut self.keying else {
-                    panic!("no keys")
+                    panic!("a round started before the epoch setup finished")
                 };
                 self.round_index = start.view.round as usize;
                 let view = &self.plan.0[self.round_index].0;

@@ -34,7 +34,7 @@ impl ScanningAllocator {
     }
 }
 
-// SAFETY: every call goes to the system's allocator with the arguments as they came.
+// SAFETY: every call goes to the system's allocator with unchanged arguments.
 unsafe impl GlobalAlloc for ScanningAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller keeps the contract of `GlobalAlloc::alloc`. The block is zeroed, so that `dealloc` never
@@ -54,7 +54,8 @@ unsafe impl GlobalAlloc for ScanningAllocator {
 #[global_allocator]
 static ALLOCATOR: ScanningAllocator = ScanningAllocator;
 
-/// Counts the occurrences of the patterns in memory that `work` frees on this thread.
+/// Counts the occurrences of the patterns in memory that `work` frees on this thread. The caller passes each pattern
+/// bit-inverted.
 pub fn count_unwiped(patterns: &[[u8; 16]], work: impl FnOnce()) -> usize {
     let mut all = [[0; 16]; MAX_PATTERNS];
     for (slot, pattern) in all.iter_mut().zip(patterns) {

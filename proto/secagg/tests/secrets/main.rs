@@ -1,7 +1,8 @@
-//! Tests that secrets do not leak through `Debug` output, freed memory or a stolen epoch.
+//! Tests that secrets do not leak through `Debug` output, freed memory or a stolen copy of a node's key epoch state.
 //!
-//! This binary's allocator scans every freed block for the patterns that a test watches, such as distinctive lanes or
-//! chain keys. It sees only the heap, not the stack or registers.
+//! This binary's allocator scans every freed block for the patterns that a test watches, such as distinctive vector
+//! elements or chain keys (the current keys of the pairwise key ratchets). It sees only the heap, not the stack or
+//! registers.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
 #[path = "../common/mod.rs"]

@@ -10,14 +10,16 @@ use tributary_secagg::{
 
 use crate::common::{Cluster, lanes, sends};
 
-/// A recording of a node's traffic in one attempt.
+/// A recording of one attempt.
 #[derive(Default)]
 pub struct RecordedAttempt {
+    /// The frames of all parties, in the order of delivery.
     pub frames: Vec<Vec<u8>>,
     /// Node 0's `Debug` output after every step.
     pub debug_outputs: Vec<String>,
-    /// Sealed shares for node 0.
+    /// The encrypted secret shares that were relayed to node 0.
     pub parcels: Vec<ShareParcel>,
+    /// The number of nodes that received the round certificate.
     pub certified: usize,
 }
 

@@ -42,6 +42,7 @@ pub struct AggregatorHost {
     pub incarnation: u32,
     pub timer: u32,
     pub session: Option<Session>,
+    /// The frames sent to each node in this session, kept for resending after a reconnect.
     pub outbox: Vec<Vec<Frame>>,
     /// Number of frames received from each node in this session.
     pub received: Vec<u32>,
@@ -50,7 +51,9 @@ pub struct AggregatorHost {
     roster: Arc<Roster>,
     pub activity: Activity,
     pub phase: Option<ServerPhase>,
+    /// Number of consecutive waits for enough nodes to connect.
     pub waits: u32,
+    /// The reason for each abort.
     pub aborts: BTreeMap<RoundAttempt, String>,
     /// Hash of the state computed from the sum, until it is passed to the state machine.
     pub pending_state: Option<Digest>,
@@ -128,11 +131,11 @@ impl World {
         let is_epoch_expired = round >= disk.epoch_round + self.plan.rounds_per_epoch;
         let facts = disk.facts.clone().filter(|_| !is_epoch_expired);
         let cohort = facts.as_ref().and_then(|facts| self.cohort(facts, &connected));
-        let waited = self.aggregator.waits >= MAX_WAITS;
+        let waits_exhausted = self.aggregator.waits >= MAX_WAITS;
         match (facts, cohort) {
             (Some(facts), Some(cohort)) => self.open_attempt(&facts, cohort),
-            (facts, _) if enough && (facts.is_none() || waited) => self.open_epoch(),
-            _ if waited => {
+            (facts, _) if enough && (facts.is_none() || waits_exhausted) => self.open_epoch(),
+            _ if waits_exhausted => {
                 let end = format!("{} nodes are reachable, too few", connected.len());
                 self.ending = Some(Ending::Stopped(end));
             }
@@ -217,6 +220,8 @@ impl World {
         }
     }
 
+    /// Handles a phase timer. At half of the timeout, `widen` is true and one more concurrent upload is allowed. At the
+    /// full timeout, the phase's deadline expires.
     pub fn deadline(&mut self, widen: bool) {
         let out = match &mut self.aggregator.activity {
             Activity::Idle => return,
@@ -228,7 +233,7 @@ impl World {
         self.log_event(if widen {
             "aggregator allows one more concurrent upload"
         } else {
-            "aggregator: time is up"
+            "aggregator: the phase deadline expires"
         });
         self.handle_server_outputs(out);
         if !widen {

@@ -21,7 +21,7 @@ pub struct Checks {
     attempts: BTreeMap<Digest, RoundAttempt>,
     /// The context of a node's attempt.
     context_by_attempt: BTreeMap<(NodeIndex, RoundAttempt), Digest>,
-    /// The first version of each message that a node may send only once per context.
+    /// The hash of the first version of each message that a node may send only once per context.
     sent_once: BTreeMap<(NodeIndex, Digest, String), Digest>,
     /// The nodes that uploaded in each attempt.
     uploads: BTreeSet<(NodeIndex, RoundAttempt)>,
@@ -47,15 +47,15 @@ impl Checks {
     /// Records that the aggregator started an attempt.
     pub fn record_attempt(&mut self, start: &RoundStart) {
         let at = (start.view.round, start.view.attempt);
-        let other = self.attempts.values().any(|known| *known == at);
-        self.require(!other, || format!("the aggregator opened {at:?} twice"));
+        let already_started = self.attempts.values().any(|known| *known == at);
+        self.require(!already_started, || format!("the aggregator opened {at:?} twice"));
         self.attempts.insert(start.context, at);
     }
 
     /// Records a node's input vector.
     pub fn record_vector(&mut self, node: NodeIndex, ctx: Digest, x: Vec<u32>) {
         let first = self.vectors.insert((node, ctx), x).is_none();
-        self.require(first, || format!("node {node} hands in two vectors under one context"));
+        self.require(first, || format!("node {node} supplied two vectors under one context"));
     }
 
     /// Checks a sum that was unmasked at a node, or at the aggregator (`None`).
@@ -155,9 +155,9 @@ impl Checks {
         self.require(is_justified, || format!("an honest node is blamed: node {node} {why}"));
     }
 
-    /// Checks a node's fault. All parties are honest, so none may be blamed.
+    /// Records a party's protocol fault as a violation. All parties are honest, so no fault may occur.
     pub fn record_fault(&mut self, who: &str, fault: &Fault) {
-        self.require(false, || format!("{who} refuses to go on: {fault}"));
+        self.require(false, || format!("{who} stopped with a fault: {fault}"));
     }
 
     /// How many rounds are certified.

@@ -46,7 +46,7 @@ use tributary_secagg::messages::Kind;
 use tributary_secagg::{NodeIndex, Thresholds};
 use world::{Ending, World};
 
-/// Runs a plan to its end; panics with the last events at a violation.
+/// Runs a plan to its end. If an invariant was violated, panics with the last 40 events.
 fn run(plan: Plan) -> World {
     let mut world = World::new(plan);
     world.run();
@@ -63,7 +63,7 @@ fn run(plan: Plan) -> World {
 }
 
 fn env_number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok().map(|value| value.parse().expect("a number"))
+    std::env::var(variable).ok().map(|value| value.parse().expect("the value must be a number"))
 }
 
 #[test]
@@ -101,7 +101,8 @@ fn seeds() {
     println!(
         "{seeds} seeds: {done} ran to their end, {certified} rounds certified, {uploads} uploads, {crashes} crashes"
     );
-    // Check that the random plans are useful: most kinds of event occur, and not every run fails.
+    // Check that the random plans are useful: many runs complete but not all, and both crashes and certified rounds are
+    // common.
     if seeds >= 100 {
         assert!(done > seeds / 3 && done < seeds && crashes > seeds / 4 && certified > seeds);
     }
@@ -250,6 +251,7 @@ fn every_frame_may_be_repeated() {
 #[test]
 fn a_sparse_graph_with_many_missing_nodes_blames_nobody() {
     let found = violations(|seed| {
+        // Seeds that are 7 modulo 25 select the sparse graph.
         let base_plan = Plan::from_seed(25 * seed + 7);
         let faults = Faults {
             crash: 120,

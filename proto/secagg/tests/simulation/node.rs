@@ -23,6 +23,7 @@ pub struct Disk {
     pub old_backup: Option<Vec<u8>>,
     /// The (epoch, restart) of the last `EpochStart` that the node answered.
     pub answered: Option<(u32, u8)>,
+    /// The attempts for which the node has charged its privacy budget.
     pub charges: Vec<RoundAttempt>,
     pub results: CertifiedProgress,
 }
@@ -32,7 +33,9 @@ pub struct Disk {
 pub struct CertifiedProgress {
     /// The round that comes next.
     pub round: u32,
+    /// The hash of the model state.
     pub state: Digest,
+    /// The digest of the last round certificate.
     pub previous: Digest,
 }
 
@@ -61,7 +64,7 @@ impl CertifiedProgress {
         }
     }
 
-    /// The state that follows from a sum.
+    /// Returns the hash of the model state after a round with this sum.
     pub fn next_state(&self, sum: &Lanes) -> Digest {
         let bytes: Vec<u8> = words(sum).iter().flat_map(|lane| lane.to_le_bytes()).collect();
         hash("simulated state", &[&self.state.0, &bytes])

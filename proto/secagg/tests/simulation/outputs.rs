@@ -54,7 +54,8 @@ impl World {
         self.advance_activity(sent);
     }
 
-    /// Takes the action that the state machine's current phase requires.
+    /// Takes the action that the state machine's current phase requires. `sent` states whether a message other than an
+    /// `UploadTurn` was just sent, which restarts the phase timer during epoch setup.
     fn advance_activity(&mut self, sent: bool) {
         let incarnation = self.aggregator.incarnation;
         match &self.aggregator.activity {

@@ -88,12 +88,15 @@ pub struct Faults {
 pub struct Plan {
     pub seed: u64,
     pub thresholds: Thresholds,
+    /// Bits per vector element.
     pub bits: LaneBits,
+    /// Number of elements in a vector.
     pub length: usize,
     pub rounds: u32,
     pub max_attempts: u16,
     /// Rounds after which a new epoch begins.
     pub rounds_per_epoch: u32,
+    /// Number of nodes that may upload concurrently.
     pub uploads: usize,
     pub faults: Faults,
     pub driver: Driver,
@@ -102,7 +105,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Derives a plan from a seed. Every 25th uses the sparse graph.
+    /// Derives a plan from a seed. Every 25th seed uses the sparse graph.
     pub fn from_seed(seed: u64) -> Self {
         let mut rng = ChaCha20Rng::seed_from_u64(seed);
         let rng = &mut rng;
@@ -115,7 +118,7 @@ impl Plan {
             1 => 1,
             _ => random_between(rng, 2, 40) as usize,
         };
-        // A third of the runs have few faults, so that they reach the late phases.
+        // A third of the runs (level 0) have no disconnects or crashes, so that they reach the late phases.
         let fault_level = random_between(rng, 0, 2);
         let slow = chance(rng, 3000).then(|| NodeIndex(random_between(rng, 0, n - 1) as u16));
         let faults = Faults {

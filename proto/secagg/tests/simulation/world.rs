@@ -65,6 +65,7 @@ pub enum Event {
 #[derive(Default)]
 pub struct Link {
     pub connected: bool,
+    /// Whether a network failure prevents the node from reconnecting, until `Event::Heal` repairs it.
     pub cut: bool,
     pub connection: u32,
     to_node: u64,
@@ -93,11 +94,12 @@ pub struct World {
     pub crashes: u32,
     pub trace: Vec<String>,
     pub now: u64,
+    /// Pending events, ordered by their time and then by the order in which they were scheduled.
     queue: BTreeMap<(u64, u64), Event>,
     sequence: u64,
 }
 
-/// More events than any run of these sizes needs.
+/// The number of events after which a run is reported as not terminating. No valid run needs this many.
 const MAX_EVENTS: u32 = 60_000;
 
 impl World {
@@ -147,7 +149,7 @@ impl World {
             let Some(((time, _), event)) = self.queue.pop_first() else {
                 return self
                     .checks
-                    .record_violation("nothing happens any more: the run hangs".to_owned());
+                    .record_violation("deadlock: the event queue is empty".to_owned());
             };
             self.now = time;
             self.dispatch(event);
@@ -241,10 +243,10 @@ impl World {
             return true;
         }
         // The node disconnects alone, or with all nodes of its partition.
-        let group = chance(&mut self.rng, 2000);
+        let is_partition = chance(&mut self.rng, 2000);
         let partition_mask = self.rng.next_u64();
         for other in 0..self.plan.thresholds.n {
-            if other == node.0 || (group && partition_mask >> (other % 64) & 1 == 1) {
+            if other == node.0 || (is_partition && partition_mask >> (other % 64) & 1 == 1) {
                 self.cut(NodeIndex(other));
             }
         }
@@ -275,7 +277,8 @@ impl World {
         self.schedule(reconnect_timeout, Event::ReconnectTimeout { node, connection, incarnation });
     }
 
-    /// Connects a node, which reports its progress.
+    /// Connects a node if it and the aggregator are running and the link is not cut. Both ends then resend missed
+    /// frames.
     pub fn join(&mut self, node: NodeIndex) {
         let up = self.nodes[usize::from(node.0)].up && self.aggregator.up;
         let link = &mut self.links[usize::from(node.0)];
@@ -297,8 +300,8 @@ impl World {
     fn resend_frames(&mut self, node: NodeIndex) {
         let Some(session) = self.aggregator.session else { return };
         let host = &self.nodes[usize::from(node.0)];
-        let same = host.session == Some(session);
-        let (from, received_by_aggregator) = if same {
+        let same_session = host.session == Some(session);
+        let (from, received_by_aggregator) = if same_session {
             (host.received, self.aggregator.received[usize::from(node.0)])
         } else {
             (0, 0)
@@ -306,7 +309,7 @@ impl World {
         if host.is_past(session) {
             return self.drop_node(node);
         }
-        if same {
+        if same_session {
             let from = received_by_aggregator.saturating_sub(self.overlap());
             for (sequence, bytes) in
                 self.nodes[usize::from(node.0)].outbox.clone().into_iter().enumerate()

@@ -18,7 +18,7 @@ use super::{
 
 type Fields = Vec<(&'static str, String)>;
 
-/// Everything is signed by test identity 0.
+/// Signs a message with test identity 0, whether a node or the aggregator would send it.
 fn signed<M: SignedMessage>(message: M) -> M {
     message.signed_by(&identity(0))
 }

@@ -23,6 +23,7 @@ use tributary_secagg::{
 
 use frames::{hello, hello_fields};
 
+/// The roster size in the frame and context vectors.
 const N: u16 = 5;
 
 // A minimal JSON writer.
@@ -140,6 +141,7 @@ fn packings() -> Vec<String> {
 
 fn roots() -> Vec<String> {
     let kinds = [(VectorKind::Masked, 1), (VectorKind::Sum, 2)];
+    // Each shape is (bits per element, vector length).
     let shapes = [(32, 5), (26, 31), (16, 32), (11, 1), (7, CHUNK_LANES + 3), (32, CHUNK_LANES)];
     let mut entries = Vec::new();
     for (at, (bits, length)) in shapes.into_iter().enumerate() {
@@ -157,6 +159,7 @@ fn roots() -> Vec<String> {
     entries
 }
 
+/// Each entry applies a mask to a vector of ones, starting at lane `first` of the mask. `ones_become` is the result.
 fn masks() -> Vec<String> {
     let key: [u8; 32] = core::array::from_fn(|i| i as u8);
     let mut entries = Vec::new();
@@ -215,6 +218,7 @@ impl rand_core::RngCore for HashRng {
 }
 
 fn sharings() -> Vec<String> {
+    // Each case is a Shamir threshold and the shares' x-coordinates (slots).
     let cases: [(usize, &[u8]); 4] =
         [(1, &[1, 2]), (2, &[1, 2, 3]), (3, &[5, 1, 200, 255]), (4, &[7, 8, 9, 10, 128])];
     let entry = |(threshold, slots): (usize, &[u8])| {
@@ -267,6 +271,7 @@ fn graphs() -> Vec<String> {
 }
 
 fn thresholds() -> Vec<String> {
+    // Each case is (nodes, corrupt fraction `gamma`, dropout fraction `delta`, minimum survivors `floor`).
     let mut cases = vec![
         (2, "0", "0", 0),
         (3, "0.3", "0.5", 0),
@@ -421,10 +426,10 @@ fn known_answers() {
         std::fs::write(&path, found).unwrap();
         return;
     }
-    let known = std::fs::read_to_string(&path).expect("TRIBUTARY_REGENERATE=1 makes the vectors");
+    let known = std::fs::read_to_string(&path).expect("set TRIBUTARY_REGENERATE=1 to create the vector file");
     for (line, (known, found)) in known.lines().zip(found.lines()).enumerate() {
         let start = |text: &str| text.chars().take(200).collect::<String>();
-        assert!(known == found, "line {}: {} was {}", line + 1, start(found), start(known));
+        assert!(known == found, "line {}: got {}, expected {}", line + 1, start(found), start(known));
     }
     assert_eq!(known.lines().count(), found.lines().count());
 }

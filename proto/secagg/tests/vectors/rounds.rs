@@ -44,6 +44,7 @@ fn cases() -> Vec<Case> {
 struct RoundTranscript {
     roster: Roster,
     coin: Digest,
+    /// The round's JSON object for the vector file.
     entry: String,
     /// The messages that each node sent.
     sent: BTreeMap<(NodeIndex, Kind), NodeMessage>,
@@ -64,6 +65,7 @@ fn initial_chain_key(one: u16, other: u16) -> [u8; 32] {
 /// Returns epoch 3 in the format of `NodeEpoch::to_secret_bytes`, with all nodes as members and the ratchet at step
 /// zero.
 fn encode_fresh_epoch(roster: &Roster, me: u16, coin: &Digest, peers: &NodeSet) -> Vec<u8> {
+    // The first byte is the format version.
     let mut bytes = vec![2u8];
     bytes.extend(roster.digest().0);
     bytes.extend(me.to_le_bytes());
@@ -71,13 +73,14 @@ fn encode_fresh_epoch(roster: &Roster, me: u16, coin: &Digest, peers: &NodeSet) 
     bytes.extend(digest("transcript").0);
     bytes.extend(coin.0);
     bytes.extend(NodeSet::full(roster.size()).encode());
+    // The attempt limit, the last spent attempt (presence flag, round and attempt) and the ratchet step are all zero.
     bytes.extend([0; 2 + 1 + 4 + 2 + 8]);
     bytes.extend(peers.encode());
     bytes.extend(peers.iter().flat_map(|peer| initial_chain_key(me, peer.0)));
     bytes
 }
 
-/// A node with the fixed randomness that belongs to it.
+/// A node with its own deterministic RNG.
 struct TestNode {
     config: NodeConfig,
     epoch: NodeEpoch,
@@ -269,7 +272,7 @@ fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
     let NodeMessage::RoundCommit(commit) = sent(dealer, Kind::RoundCommit) else { panic!() };
     let NodeMessage::UnmaskShares(shares) = sent(holder, Kind::UnmaskShares) else { panic!() };
     let NodeMessage::Ready(ready) = sent(dealer, Kind::Ready) else { panic!() };
-    let accepted = sent(holder, Kind::Ready).encode();
+    let holder_ready = sent(holder, Kind::Ready).encode();
     let ServerMessage::ShareRelay(relay) = received(holder, Kind::ShareRelay) else { panic!() };
     let ServerMessage::UploadGrant(grant) = received(holder, Kind::UploadGrant) else { panic!() };
     let encode_node = |message: NodeMessage| message.encode();
@@ -318,6 +321,7 @@ fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
     altered.parcels[at].sealed_shares[30] ^= 1;
     let altered = altered.signed_by(&aggregator);
 
+    // The aggregator tries to incriminate an honest holder by altering a share's hash in the relay afterwards.
     let mut framing = relay.clone();
     framing.parcels[at].self_share_hash = Digest::ZERO;
     let framing = framing.signed_by(&aggregator);
@@ -363,10 +367,10 @@ fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
                 encode_server(altered.clone().into()),
             ),
         ),
-        ("a wrong share", bad_share(&accepted, &relay, &wrong_shares)),
-        ("a right share", bad_share(&accepted, &relay, &shares)),
-        ("a share of a relay that was not accepted", bad_share(&accepted, &altered, &wrong_shares)),
-        ("a wrong share of a framed holder", bad_share(&accepted, &framing, &shares)),
+        ("a wrong share", bad_share(&holder_ready, &relay, &wrong_shares)),
+        ("a right share", bad_share(&holder_ready, &relay, &shares)),
+        ("a share of a relay that was not accepted", bad_share(&holder_ready, &altered, &wrong_shares)),
+        ("a wrong share of a framed holder", bad_share(&holder_ready, &framing, &shares)),
         ("a ready of another", bad_share(&ready, &relay, &wrong_shares)),
         ("a wrong share of its own", own_share(&holder_commit, &wrong_own)),
         ("a right share of its own", own_share(&holder_commit, &shares)),
