@@ -24,7 +24,7 @@ use crate::pki::token::{EnrolmentToken, TokenError};
 use crate::pki::verify::root_store;
 use crate::services::enrolment_client;
 
-/// The result of enrolment. The caller must persist it before use.
+/// The result of enrolment. The caller must persist it before using the credentials.
 pub struct Enrolment {
     /// The private key, the client certificate and the trusted certificate authorities (CAs).
     pub credentials: NodeCredentials,
@@ -130,9 +130,9 @@ pub async fn enrol_with_own_certificate(
     options: &ClientOptions,
 ) -> Result<Enrolment, EnrolError> {
     token.check_expiry(SystemTime::now())?;
-    let (ca, OwnCertificate { chain_pem, key_pem }) = (token.ca_fingerprint(), own_certificate);
+    let (ca_fingerprint, OwnCertificate { chain_pem, key_pem }) = (token.ca_fingerprint(), own_certificate);
     let channel =
-        connect_for_enrolment_with_certificate(endpoint, ca, (&chain_pem, &key_pem), options)
+        connect_for_enrolment_with_certificate(endpoint, ca_fingerprint, (&chain_pem, &key_pem), options)
             .await?;
     let reply =
         request_enrolment(channel, token, None, Some(signing_key), software_version).await?;

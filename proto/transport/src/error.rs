@@ -47,7 +47,7 @@ pub enum TransportError {
          configuration, HTTPS_PROXY and NO_PROXY, and ask for this address to be allowed"
     )]
     Proxy { endpoint: String, proxy: String, problem: String },
-    /// None of several addresses answers.
+    /// None of the aggregator's addresses answers. `each` lists the distinct error messages of the attempts.
     #[error("no address of the aggregator answers. {}", each.join(". "))]
     NoAddress { each: Vec<String> },
     /// A step took too long.
@@ -144,7 +144,7 @@ impl TransportError {
         None
     }
 
-    /// Returns whether a later retry may succeed without any change.
+    /// Returns whether a later retry may succeed without a change to the configuration or the credentials.
     pub fn is_transient(&self) -> bool {
         matches!(
             self,
@@ -158,7 +158,8 @@ impl TransportError {
         )
     }
 
-    /// Combines the errors of several attempts. A permanent error takes precedence, because it is the most informative.
+    /// Combines the errors of several connection attempts. A permanent error takes precedence, because it is the most
+    /// informative.
     pub(crate) fn from_attempts(errors: Vec<Self>) -> Self {
         let permanent = errors.iter().find(|error| !error.is_transient());
         let mut each = Vec::new();
@@ -191,13 +192,13 @@ impl TransportError {
         error: &io::Error,
         own_not_after: Option<SystemTime>,
     ) -> Self {
-        let name = endpoint;
+        let endpoint_str = endpoint;
         let endpoint = endpoint.to_owned();
-        let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-        match tls {
-            Some(rustls::Error::InvalidCertificate(fault)) => Self::from_certificate(name, fault),
+        let tls_error = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+        match tls_error {
+            Some(rustls::Error::InvalidCertificate(fault)) => Self::from_certificate(endpoint_str, fault),
             Some(rustls::Error::AlertReceived(alert)) => {
-                Self::from_alert(name, *alert, own_not_after)
+                Self::from_alert(endpoint_str, *alert, own_not_after)
             }
             // The server replied without TLS.
             Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
@@ -268,7 +269,7 @@ impl TransportError {
             }
             AlertDescription::AccessDenied => Self::OwnCertificateNotAnAgency { endpoint },
             AlertDescription::CertificateRevoked => Self::Revoked { endpoint },
-            // A web port offers different ALPN protocols than the members' port.
+            // A port that serves web pages offers different ALPN protocols from the aggregator's gRPC port.
             AlertDescription::NoApplicationProtocol => Self::WebPages { endpoint },
             AlertDescription::ProtocolVersion => Self::Handshake {
                 endpoint,

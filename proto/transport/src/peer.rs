@@ -60,8 +60,8 @@ impl PeerInfo {
 /// Returns the member (agency or user) that made this request, with its certificate.
 ///
 /// # Errors
-/// `UNAUTHENTICATED` without a client certificate (or on a connection that this crate did not
-/// accept); `PERMISSION_DENIED` if it has been revoked since it connected.
+/// `UNAUTHENTICATED` without a client certificate (or on a connection that this crate did not accept);
+/// `PERMISSION_DENIED` if the member or its certificate has been revoked since the member connected.
 pub fn require_member<T>(request: &Request<T>) -> Result<(Member, PeerCertificate), Status> {
     let Some(peer) = request.extensions().get::<PeerInfo>() else {
         return Err(Status::unauthenticated("the connection has no identity"));
@@ -99,7 +99,7 @@ mod tests {
     use std::time::SystemTime;
 
     #[test]
-    fn identity_is_required_and_revocation_is_live() {
+    fn require_agency_needs_an_agency_identity_and_sees_later_revocations() {
         let north = AgencyName::new("north").unwrap();
         let revocations = Revocations::new([]);
         let certificate = PeerCertificate {

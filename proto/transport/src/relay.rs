@@ -2,7 +2,7 @@
 //!
 //! Both ends derive a CA from a secret that all processes share, and trust only that CA. Member certificates are
 //! therefore rejected, and rotating the members' CA has no effect here. The receiver trusts the agency identity that
-//! the sender reports. Frames are opaque.
+//! the sender reports. The relay forwards frames without interpreting them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,8 @@ const ADDRESS_HEADER: &str = "tributary-address";
 /// The PKCS#8 prefix that precedes the seed of an Ed25519 key (RFC 8410, section 7).
 const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
-/// Timeout for connecting, including the TLS handshake. It is short because the processes are close to each other.
+/// Timeout for connecting, including the TLS handshake. It is short because the network latency within a cluster is
+/// low.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Interval between keep-alive pings, and the timeout for a reply.

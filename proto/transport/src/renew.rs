@@ -119,7 +119,7 @@ async fn request_renewal(
         return Err(RenewError::Unacceptable("there are too many CA certificates"));
     }
     // Old and new CAs overlap during a rotation. A set without any currently trusted CA would lock this member out or
-    // let another party take it over.
+    // make it trust another party as the aggregator.
     if !offered_authorities.iter().any(|fingerprint| trusted.contains(fingerprint)) {
         return Err(RenewError::Unacceptable("it lists no CA that this client currently trusts"));
     }

@@ -24,8 +24,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The number of agencies and the SHA-256 hash of a roster, written as `5:` and 16 groups of four hex digits.
 ///
-/// The hash is not shortened like the fingerprint of one key: the aggregator can choose parts of two rosters, so it must be
-/// unable to find a collision, and not only a second preimage.
+/// Unlike the fingerprint of a single key, this hash is not truncated. A malicious aggregator could construct two
+/// rosters to show to different agencies, so the hash must resist collisions as well as second preimages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RosterFingerprint {
     agencies: usize,
@@ -140,7 +140,8 @@ mod tests {
         }
     }
 
-    /// Nodes of different releases compare this text. The value was computed with Python's hashlib.
+    /// Nodes that run different software versions compare fingerprints, so the format must not change. The value was
+    /// computed with Python's hashlib.
     #[test]
     fn roster_fingerprint_matches_the_known_value() {
         let fingerprint = RosterFingerprint::new(&roster(&[("va", 2), ("nih", 1)]));

@@ -22,7 +22,7 @@ use v1::membership_server::{Membership, MembershipServer};
 
 use crate::sessions::{Federation, FederationServer};
 
-/// Puts the message limits on a generated service or client.
+/// Sets the maximum message size, for both directions, on a generated service or client.
 macro_rules! limited {
     ($service:expr) => {
         $service

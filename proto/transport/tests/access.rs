@@ -79,6 +79,7 @@ async fn access_table_is_enforced_for_every_method_and_caller() {
             }
         }
     }
+    // 25 methods times 5 kinds of caller. Update the totals when a permission is added to `ACCESS` or removed.
     assert_eq!((permitted, refused), (58, 67));
 }
 
@@ -134,8 +135,10 @@ async fn a_revoked_person_is_cut_off_and_others_are_not() {
     let ada = credentials(&server, "auditor/ada");
     let options = ClientOptions::default();
     let channel = connect(&server.endpoint, &ada, &options).await.unwrap();
+    // `DataLoss` shows that a call was authorised and reached the stub control service.
     let path = "/tributary.v1.Control/FetchEvidence";
     assert_eq!(call(channel, path).await.code(), Code::DataLoss);
+    // Revoke only this certificate's key, not the user's name.
     let refused = RevocationSet {
         keys: [ada.certificate().unwrap().key.0].into(),
         ..RevocationSet::default()

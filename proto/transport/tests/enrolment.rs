@@ -36,6 +36,7 @@ async fn enrolment_exchanges_a_token_for_working_credentials() {
 #[tokio::test]
 async fn a_token_of_another_authority_is_not_shown_to_this_server() {
     let server = TestServer::start().await;
+    // The token pins another CA, so the handshake fails before the client sends the token.
     let other = new_test_ca().fingerprint();
     let token = EnrolmentToken::new(agency("north"), other, SystemTime::now() + HOUR).unwrap();
     let error = try_enrol(&server, &token).await.unwrap_err();
@@ -61,7 +62,7 @@ async fn pinning_the_leaf_is_not_enough() {
 
 #[tokio::test]
 async fn showing_the_right_authority_without_its_signature_is_not_enough() {
-    // The attacker's own leaf, followed by a copy of the genuine authority's certificate.
+    // The attacker's chain includes a copy of the pinned CA's certificate, but that CA did not sign the leaf.
     let (genuine, attacker) = (new_test_ca(), new_test_ca());
     let mut credentials = attacker.issue_server(&["127.0.0.1"], HOUR, SystemTime::now()).unwrap();
     credentials.chain_pem.push_str(genuine.certificate_pem());
@@ -90,6 +91,7 @@ async fn a_reply_is_checked_before_it_is_accepted() {
         ca.issue_agency(request, &agency(name), HOUR, issued).unwrap()
     };
     let now = SystemTime::now();
+    // Each case is the expected error text and a function that corrupts the server's reply.
     let tampers: Vec<(&str, Tamper)> = vec![
         (
             "no CA certificate matches the token's fingerprint",

@@ -27,7 +27,7 @@ const SILENCE_LIMIT: Duration = Duration::from_millis(1200);
 #[derive(Default)]
 struct Forwarder {
     connections: AtomicUsize,
-    /// Number of initial connections that forward nothing.
+    /// The first `frozen` connections, in order of acceptance, forward nothing, even if they are already open.
     frozen: AtomicUsize,
     /// Whether traffic to the server is limited to 4 kB per `THROTTLE_DELAY`.
     is_slow: AtomicBool,
@@ -83,7 +83,7 @@ impl Forwarder {
     }
 }
 
-/// Returns options under which only silence detection ends a wait.
+/// Returns options with a very long handshake timeout, so that only the inactivity timeout detects a frozen server.
 fn options() -> ClientOptions {
     ClientOptions {
         handshake_timeout: HOUR,
@@ -174,6 +174,7 @@ async fn client_retries_a_load_balancer_with_a_frozen_backend() {
     let (forwarder, address) = Forwarder::start(&server).await;
     let (endpoint, options) = (format!("https://{address}"), options());
     let (to_server, mut from_server) = session(&server, &endpoint, &options).await;
+    // Freeze the open connection and the next one, so that only the third connection succeeds.
     forwarder.frozen.store(2, SeqCst);
     // The connection freezes during an upload.
     to_server.send(upload(3_000_000)).await.unwrap();

@@ -182,7 +182,8 @@ async fn certificate_without_a_member_identity_is_rejected() {
         let expected = TransportError::OwnCertificateNotAnAgency { endpoint: endpoint.clone() };
         assert_eq!(error, expected);
     }
-    // A server certificate is not valid for a client, whatever its name. The valid control certificate is accepted.
+    // A server certificate is not valid for a client, whatever its name. A client certificate with the same name is
+    // accepted.
     assert!(matches!(
         test_server.connection_error(&server).await,
         TransportError::Handshake { .. }

@@ -12,7 +12,7 @@ use tributary_transport::*;
 use tributary_wire::session::ToNode;
 
 #[tokio::test]
-async fn a_member_renews_and_the_old_certificate_stays_good_until_it_ends() {
+async fn renewal_gives_a_new_key_and_leaves_the_old_certificate_valid() {
     let server = TestServer::start().await;
     let old = server.agency_credentials("north");
     let options = ClientOptions::default();
@@ -36,6 +36,7 @@ async fn a_renewal_is_checked_before_it_is_accepted() {
     let issue = move |ca: &CertificateAuthority, request: &[u8], name: &str| {
         ca.issue_agency(request, &agency(name), HOUR, now).unwrap()
     };
+    // Each case is the expected error text and a function that corrupts the server's reply.
     let tampers: Vec<(&str, RenewTamper)> = vec![
         (
             "it lists no CA that this client currently trusts",
@@ -89,6 +90,7 @@ async fn a_new_authority_is_learnt_from_one_that_is_trusted() {
     let connected = async || connect(&server.endpoint, &old, &options).await.unwrap();
     let unchanged_status = renew::fetch_credential_status(connected().await, &old).await.unwrap();
     assert_eq!(unchanged_status, renew::CredentialStatus { ca_pem: None, renew_now: false });
+    // During a CA rotation, the server lists the next CA over a connection that the current CA authenticates.
     let next_ca_pem = new_test_ca().certificate_pem().to_owned();
     *server.renewal_tamper.lock().unwrap() = Some(Box::new(move |ca, _, reply| {
         reply.ca_pem = format!("{}{next_ca_pem}", ca.certificate_pem());

@@ -20,6 +20,7 @@ async fn the_identity_arrives_and_the_key_exchange_is_post_quantum() {
     for name in ["north", "south-2"] {
         let mut session = Session::open(test_server.connect(name).await).await.unwrap();
         let ToNode::Welcome(welcome) = session.receive().await.unwrap() else { panic!() };
+        // The test server reports the client's name and the key exchange group in place of its software version.
         assert_eq!(welcome.software_version.as_str(), format!("{name} X25519MLKEM768"));
         for byte in 0..5 {
             session.send(ping(byte)).await;
@@ -95,7 +96,7 @@ async fn revocation_ends_a_live_session_and_forbids_the_next() {
 }
 
 #[tokio::test]
-async fn a_channel_that_cannot_reconnect_says_why() {
+async fn failed_reconnect_reports_its_transport_error() {
     let test_server = TestServer::start().await;
     let channel = test_server.connect("north").await;
     let mut session = Session::open(channel.clone()).await.unwrap();

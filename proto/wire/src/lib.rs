@@ -2,8 +2,9 @@
 //! the validated domain types everything else works with.
 //!
 //! This is the only crate that depends on prost. It does no IO, and treats secure-aggregation frames, manifests and
-//! certificates as opaque bytes. Parse once here ([`session::FromNode`], [`session::ToNode`], [`enrolment`],
-//! [`renewal`], [`control`]); past this crate an invalid value cannot exist.
+//! certificates as opaque bytes. Every message is validated once, when it is converted to a domain type
+//! ([`session::FromNode`], [`session::ToNode`], [`enrolment`], [`renewal`], [`control`]), so other crates never see a
+//! value that breaks the wire format.
 
 pub mod control;
 mod convert;

@@ -11,7 +11,7 @@ pub const MAX_TEXT_CHARS: usize = 256;
 pub const MAX_NAME_CHARS: usize = 63;
 /// Maximum number of datasets that a node may offer.
 pub const MAX_DATASETS: usize = 64;
-/// Maximum number of jobs that a node may list as waiting for its agency.
+/// Maximum number of jobs that a node may list as waiting for an action by its agency, such as an approval.
 pub const MAX_WAITING_JOBS: usize = 128;
 /// Maximum number of concurrent training jobs at a node.
 pub const MAX_TRAINING_JOBS: u32 = 16;
@@ -35,8 +35,8 @@ pub const MAX_PROJECT_MEMBERS: usize = 1000;
 pub const MAX_LINK_CHARS: usize = 1024;
 /// Maximum size of a job manifest, in bytes of canonical JSON.
 pub const MAX_MANIFEST_BYTES: usize = 3 * 1024 * 1024;
-/// Maximum size of an offer in bytes: the manifest, plus the manifest and certificate of a job that it continues. It
-/// leaves room for the enclosing protobuf message.
+/// Maximum size of an offer in bytes: the manifest, plus the manifest and round certificate of a job that it continues.
+/// It leaves room for the enclosing protobuf message.
 pub const MAX_OFFER_BYTES: usize = MAX_MESSAGE_BYTES - 64 * 1024;
 /// Maximum size of a secure-aggregation frame, in bytes. It leaves room for the enclosing protobuf message.
 pub const MAX_SECAGG_BYTES: usize = MAX_MESSAGE_BYTES - 64 * 1024;

@@ -1,4 +1,4 @@
-//! Names of agencies and datasets: 1 to 63 characters of `a-z`, `0-9` and `-`.
+//! Names of agencies, users and datasets: 1 to 63 characters of `a-z`, `0-9` and `-`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_strict() {
+    fn names_with_invalid_characters_or_length_are_rejected() {
         for good in ["a", "hospital-3", &"x".repeat(63)] {
             assert_eq!(AgencyName::new(good).unwrap().as_str(), good);
         }

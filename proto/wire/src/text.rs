@@ -34,7 +34,7 @@ impl Text {
         self.0
     }
 
-    /// Accepts a peer's text for `field`.
+    /// Validates a text received from a peer. `field` names the protobuf field in errors.
     ///
     /// # Errors
     /// [`WireError::Length`] or [`WireError::Invalid`].
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_are_exact() {
+    fn parse_rejects_overlong_text_and_control_characters() {
         let longest = "é".repeat(MAX_TEXT_CHARS);
         assert_eq!(Text::clipped(&longest).as_str(), longest);
         assert_eq!(Text::parse("t", longest.clone()).unwrap().as_str(), longest);

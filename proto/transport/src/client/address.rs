@@ -9,10 +9,10 @@ use crate::error::TransportError;
 /// Maximum number of addresses in an endpoint.
 const MAX_ADDRESSES: usize = 16;
 
-/// One address.
+/// One `https://host:port` entry of an endpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Address {
-    /// A name, or an IP address without brackets.
+    /// A DNS name, or an IP address without brackets.
     pub(crate) host: String,
     pub(crate) port: u16,
     /// The name that the server's certificate must contain.

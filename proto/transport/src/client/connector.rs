@@ -1,8 +1,10 @@
 //! One connection attempt: TCP, TLS and the server's first bytes, raced across all addresses of the aggregator. The
-//! first to complete all three wins, because a frozen process still accepts TCP connections.
+//! first address to complete all three steps is used. TCP alone proves too little, because a frozen process still
+//! accepts TCP connections.
 //!
 //! In TLS 1.3 the client finishes its handshake before the server has verified the client's certificate. An HTTP/2
-//! server sends its settings first, so one received byte confirms acceptance. Otherwise the alert gives the reason.
+//! server sends its settings first, so one received byte confirms acceptance. If the server rejects the certificate, it
+//! sends a TLS alert with the reason instead.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -60,6 +62,7 @@ impl Connector {
         let unresponsive =
             self.options.liveness.silent_destination().map(|destination| destination.authority);
         let mut addresses = self.addresses.clone();
+        // If the previous connection timed out from inactivity, move its address to the end.
         addresses.sort_by_key(|address| Some(address.authority()) == unresponsive);
         let attempts: Vec<_> =
             addresses.into_iter().map(|target| self.clone().connect_to_host(target)).collect();

@@ -136,6 +136,7 @@ mod tests {
     async fn unresponsive_address() -> Option<(SocketAddr, Socket, Vec<TcpStream>)> {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+        // The listener never accepts. Once its backlog is full, the kernel ignores further connection attempts.
         socket.listen(0).unwrap();
         let address = socket.local_addr().unwrap().as_socket().unwrap();
         let mut waiting = Vec::new();

@@ -2,7 +2,8 @@
 //!
 //! Any received byte counts as a sign of life, so a slow download is not a failure. Ping replies alone are
 //! insufficient, because on a slow link a ping queues behind the whole upload. A node therefore requests a *pulse*: a
-//! heartbeat of empty frames in its session. An aggregator without a pulse gets a longer timeout.
+//! heartbeat of empty frames in its session. If the aggregator does not send these frames, a longer inactivity timeout
+//! applies.
 
 use std::io;
 use std::net::SocketAddr;
@@ -51,7 +52,8 @@ impl Liveness {
         self.0.has_pulse.store(has_pulse, Ordering::Relaxed);
     }
 
-    /// Returns the destination that went silent, unless a connection has succeeded since.
+    /// Returns the destination whose connection last timed out from inactivity, unless a connection has succeeded
+    /// since.
     pub(crate) fn silent_destination(&self) -> Option<Destination> {
         self.0.silent.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

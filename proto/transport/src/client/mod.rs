@@ -1,5 +1,5 @@
-//! A client's channel to the aggregator. The channel reconnects on its next use, and the caller decides when to retry
-//! ([`crate::Backoff`]).
+//! A client's channel to the aggregator. After losing its connection, the channel reconnects on its next use, and the
+//! caller decides when to retry ([`crate::Backoff`]).
 //!
 //! Every `endpoint` parameter may list [several addresses](crate::client::address).
 
@@ -87,8 +87,8 @@ impl ClientOptions {
     }
 }
 
-/// Connects to `endpoint` (`https://host:port`) with a client certificate. Returns once the
-/// aggregator has accepted it.
+/// Connects to `endpoint` (`https://host:port`) with a client certificate. Returns once the aggregator has accepted the
+/// certificate.
 ///
 /// # Errors
 /// Any [`TransportError`] but `WrongFingerprint` and `Serve`.
@@ -147,7 +147,7 @@ async fn open_channel(
     let config = Arc::new(config);
     let connector =
         Arc::new(Connector { addresses, config, own_not_after, options: options.clone() });
-    // The connector handles TLS. The `http` scheme stops tonic from adding its own.
+    // The connector handles TLS. The `http` scheme stops tonic from adding a second TLS layer.
     Endpoint::from_shared(format!("http://{authority}"))
         .map_err(|_| invalid("it cannot be parsed"))?
         .origin(origin)

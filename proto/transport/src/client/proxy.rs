@@ -39,7 +39,8 @@ impl Proxy {
     /// `variable` looks up an environment variable.
     ///
     /// # Errors
-    /// [`ProxyError`] names where the address was found.
+    /// [`ProxyError`] if the proxy's address is unusable. The error names the setting or environment variable that
+    /// contains it.
     pub fn choose(
         configured: Option<&str>,
         endpoint: &str,
@@ -83,7 +84,8 @@ impl Proxy {
     /// Opens a tunnel to `authority` (`host:port`) through the proxy. `tried` receives the proxy's resolved addresses.
     ///
     /// # Errors
-    /// If the proxy is unreachable or refuses the tunnel.
+    /// If the proxy is unreachable or refuses the tunnel. The messages call the proxy "it", because
+    /// `TransportError::Proxy` prints them after the proxy's address.
     pub(crate) async fn connect(
         &self,
         authority: &str,

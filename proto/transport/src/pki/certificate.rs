@@ -10,7 +10,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::certificate::X509Certificate;
 
-/// SHA-256 over the DER encoding of a certificate.
+/// SHA-256 over the DER encoding of a certificate or a public key.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Fingerprint(pub [u8; 32]);
 
@@ -23,7 +23,7 @@ pub struct Validity {
     pub not_after: SystemTime,
 }
 
-/// Text or bytes that are not a certificate.
+/// A failure to parse a certificate or a fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateFault {
     /// The PEM text holds no certificate, or a damaged one.
@@ -32,7 +32,7 @@ pub enum CertificateFault {
     /// The DER bytes are not an X.509 certificate.
     #[error("not an X.509 certificate")]
     Der,
-    /// Not 64 hexadecimal digits.
+    /// The text of a fingerprint is not 64 hexadecimal digits.
     #[error("a fingerprint is 64 hexadecimal digits")]
     Fingerprint,
 }
@@ -114,7 +114,7 @@ pub fn key_fingerprint(der: &[u8]) -> Result<Fingerprint, CertificateFault> {
     Ok(Fingerprint::from_der(parse(der)?.public_key().raw))
 }
 
-/// The serial number, lower-case hexadecimal, at most the 20 octets that RFC 5280 allows.
+/// Returns the serial number in lower-case hexadecimal, truncated to the 20 octets that RFC 5280 allows.
 ///
 /// # Errors
 /// [`CertificateFault::Der`].

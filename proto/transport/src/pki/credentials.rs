@@ -20,6 +20,7 @@ use crate::pki::revocation::{BACKDATE, PeerCertificate};
 const CA_FILE: &str = "ca.pem";
 const CHAIN_FILE: &str = "chain.pem";
 const KEY_FILE: &str = "key.pem";
+/// The name under which `tributary_files` saves these files together, and recovers an interrupted save.
 const ATOMIC_SAVE_GROUP: &str = "credentials";
 
 /// A node's credentials. Files: `key.pem` (mode 0600), `chain.pem`, `ca.pem`.
@@ -57,7 +58,7 @@ pub enum CredentialsError {
     /// The key file holds no private key.
     #[error("{KEY_FILE} holds no readable private key")]
     Key,
-    /// The key is not the certificate's, or TLS cannot use it.
+    /// The private key does not match the certificate, or the TLS library rejects the credentials.
     #[error("{KEY_FILE} and {CHAIN_FILE} cannot be used together: {0}")]
     Mismatch(String),
     /// The certificate has no valid identity.
@@ -100,7 +101,7 @@ impl NodeCredentials {
         Ok(identity::member_from_certificate(&leaf(&self.chain_pem)?, trust_domain)?)
     }
 
-    /// Serial number, key and validity of the certificate.
+    /// Returns the serial number, key fingerprint and validity period of the certificate.
     ///
     /// # Errors
     /// [`CredentialsError::Certificate`].
@@ -220,8 +221,8 @@ fn renewal_due(chain_pem: &str) -> Result<SystemTime, CredentialsError> {
 }
 
 /// Returns when a certificate from the built-in CA should be renewed: after two thirds of its lifetime, minus a jitter
-/// of up to one twelfth. The jitter spreads the members' renewals, and is derived from the certificate so that it is
-/// stable.
+/// of up to one twelfth of the lifetime. The jitter spreads the members' renewals, and is derived from the certificate
+/// so that it is stable.
 ///
 /// # Errors
 /// [`CertificateFault::Der`].
@@ -274,7 +275,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn an_exposed_key_is_refused() {
+    fn key_file_readable_by_other_users_is_refused() {
         use std::os::unix::fs::PermissionsExt;
         let folder = tempfile::tempdir().unwrap();
         credentials().save(folder.path()).unwrap();
@@ -308,6 +309,7 @@ mod tests {
             let renew_at = renewal_time(&der).unwrap();
             assert_eq!(renewal_time(&der).unwrap(), renew_at);
             let age_at_renewal = renew_at.duration_since(now).unwrap();
+            // Two thirds of 30 days are 20 days, and the jitter subtracts up to 2.5 days.
             assert!((day * 35 / 2..=day * 20).contains(&age_at_renewal), "{age_at_renewal:?}");
             renewal_times.insert(renew_at);
         }

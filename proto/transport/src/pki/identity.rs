@@ -1,11 +1,10 @@
 //! Identities in certificates.
 //!
 //! A certificate of the federation names its holder by exactly one URI (SPIFFE): an agency by
-//! `spiffe://<trust domain>/agency/<name>`, a person by `spiffe://<trust domain>/role/<role>/<name>`,
-//! the aggregator by `spiffe://<trust domain>/aggregator`. [`member_from_certificate`] is the only place that turns
-//! such a certificate into a member; it assumes that the chain has been verified. A certificate of an
-//! agency's own authority carries a name of that agency's choice, which is compared by
-//! [`ForeignName::check`].
+//! `spiffe://<trust domain>/agency/<name>`, a person by `spiffe://<trust domain>/role/<role>/<name>`, the aggregator by
+//! `spiffe://<trust domain>/aggregator`. [`member_from_certificate`] is the only place that turns such a certificate
+//! into a member; it assumes that the chain has been verified. A certificate from an agency's own CA (a *foreign* CA)
+//! carries a name of that agency's choice, which is compared with the registered name by [`ForeignName::check`].
 
 use std::fmt;
 use std::str::FromStr;
@@ -22,13 +21,13 @@ pub struct TrustDomain(String);
 /// A certificate's identity is missing or invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    /// Not a trust domain.
+    /// The text is not a valid trust domain.
     #[error("a trust domain has 1 to 255 characters of a-z, 0-9, '.', '-' and '_'")]
     TrustDomain,
     /// The certificate cannot be read.
     #[error("the certificate cannot be read")]
     Unreadable,
-    /// Not exactly one URI.
+    /// The certificate's subject alternative names do not include exactly one URI.
     #[error("the certificate has {found} URI names, it must have exactly one")]
     UriCount {
         /// The number of URIs in the certificate.
@@ -51,7 +50,7 @@ pub enum IdentityError {
     /// The text is not a valid `URI:` or `DNS:` name.
     #[error("{0:?} is not a name of a certificate: write URI:spiffe://... or DNS:host.example")]
     NameText(String),
-    /// The URI is not the aggregator of this federation.
+    /// The URI does not identify the aggregator of this federation.
     #[error("the certificate is for {uri}, which is not the aggregator of {trust_domain}")]
     NotTheAggregator {
         /// The URI found, shortened.
@@ -288,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn people_have_a_role_and_a_name_and_are_no_agency() {
+    fn user_uri_gives_a_role_and_a_name_but_no_agency() {
         let domain = TrustDomain::default();
         let ada = certificate(&["spiffe://tributary/role/researcher/ada"]);
         let member: Member = "researcher/ada".parse().unwrap();
@@ -334,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn trust_domains_are_strict() {
+    fn invalid_trust_domains_are_rejected() {
         for bad in ["", "A", "a/b", "a b", &"x".repeat(256)] {
             assert_eq!(TrustDomain::new(bad), Err(IdentityError::TrustDomain), "{bad:?}");
         }

@@ -86,7 +86,7 @@ mod tests {
     use crate::pki::certificate::Fingerprint;
 
     #[test]
-    fn an_invitation_survives_mail_and_a_damaged_one_is_refused() {
+    fn invitation_parses_after_line_wrapping_but_not_after_truncation() {
         let agency = AgencyName::new("nih").unwrap();
         let token = EnrolmentToken::new(agency, Fingerprint([1; 32]), SystemTime::now()).unwrap();
         let (token_text, hash) = (token.to_string(), token.secret_hash());

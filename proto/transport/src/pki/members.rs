@@ -1,7 +1,8 @@
 //! The aggregator's verification of client certificates. It validates the chain with webpki under the federation's CAs
 //! or an agency's own CA, identifies the member, and checks revocation.
 //!
-//! An external CA can authenticate only the agencies that are registered with it, whatever it signs.
+//! An agency's own CA (a *foreign* CA) can authenticate only the agencies for which the aggregator has registered it,
+//! whatever names it signs.
 
 use std::sync::Arc;
 
@@ -36,6 +37,7 @@ impl From<&str> for ClientAuthorities {
 pub(crate) struct MemberVerifier {
     federation_verifier: Arc<dyn ClientCertVerifier>,
     agency_verifiers: Vec<ForeignVerifier>,
+    /// The subject names of all accepted CAs, which TLS sends to help a client choose its certificate.
     hints: Vec<DistinguishedName>,
     trust_domain: TrustDomain,
     revocations: RevocationList,

@@ -15,7 +15,7 @@ pub struct CertificateRequest {
     pub key_pem: Zeroizing<String>,
     /// The request, DER.
     pub request_der: Vec<u8>,
-    /// The public key, DER SubjectPublicKeyInfo; the issued certificate must carry exactly it.
+    /// The public key, DER SubjectPublicKeyInfo; the issued certificate must contain exactly this key.
     pub public_key_der: Vec<u8>,
 }
 

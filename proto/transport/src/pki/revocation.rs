@@ -2,8 +2,8 @@
 //! for the lifetime of each connection.
 //!
 //! A member is revoked by name. A certificate is revoked by key, so that it stays revoked when its holder enrols again.
-//! Certificates that the federation's CA issued before their holder's latest enrolment are also rejected, even if they
-//! were never recorded.
+//! Certificates that the federation's CA issued before their holder's latest enrolment are also rejected, even if the
+//! store does not list their keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -91,7 +91,8 @@ impl RevocationSet {
 
 impl RevocationSet {
     /// Returns whether a session without a certificate, opened at `since`, must end. That is so if the member is
-    /// revoked, or has since had a certificate revoked or enrolled again, possibly as a different person.
+    /// revoked, if one of its certificates was revoked after `since`, or if it enrolled again after `since`, when the
+    /// name may have passed to a different person.
     pub fn ends_session(&self, member: &Member, since: SystemTime) -> bool {
         let is_later = |times: &BTreeMap<Member, SystemTime>| {
             times.get(member).is_some_and(|time| since < *time)
@@ -107,7 +108,7 @@ impl<const N: usize> From<[AgencyName; N]> for RevocationSet {
 }
 
 impl PeerCertificate {
-    /// Reads a certificate that has been verified.
+    /// Reads a certificate that has been verified. `foreign` is true if an agency's own CA issued it.
     ///
     /// # Errors
     /// [`CertificateFault::Der`].
@@ -236,7 +237,8 @@ mod tests {
         // The enrolment time does not apply to certificates from an agency's own authority.
         let agency_issued = PeerCertificate { foreign: true, ..old.clone() };
         assert_eq!(revoked.rejection_reason(&north, &agency_issued), None);
-        // An agency that is revoked by name may connect with another certificate of its own, in order to enrol again.
+        // An agency that is revoked by name may connect with another certificate from its own CA, in order to enrol
+        // again.
         revoked.members.insert(north.clone());
         assert!(revoked.rejection_reason(&north, &agency_issued).is_some());
         assert_eq!(revoked.handshake_refusal(&north, &agency_issued), None);

@@ -43,7 +43,7 @@ pub enum TokenError {
     /// The token is truncated or mistyped.
     #[error("the enrolment token is damaged; copy it again in full")]
     Damaged,
-    /// An expiry before 1970.
+    /// The requested expiry is before 1970.
     #[error("the enrolment token's expiry is out of bounds")]
     Expiry,
     /// The token has expired.
@@ -99,7 +99,7 @@ impl EnrolmentToken {
     /// Checks that the token has not expired.
     ///
     /// # Errors
-    /// [`TokenError::Expired`] from the second of the expiry on.
+    /// [`TokenError::Expired`] if `now` is at or after the expiry time.
     pub fn check_expiry(&self, now: SystemTime) -> Result<(), TokenError> {
         match self.expires() {
             Some(expires) if now >= expires => {
@@ -201,7 +201,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn tokens_read_back(member in "(operator/|researcher/|auditor/|)[a-z0-9-]{1,63}") {
+        fn tokens_round_trip_through_text(member in "(operator/|researcher/|auditor/|)[a-z0-9-]{1,63}") {
             let token = token(&member);
             let text = token.to_string();
             prop_assert!(text.len() <= tributary_wire::limits::MAX_TOKEN_CHARS);
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_differ_and_stay_hidden() {
+    fn secrets_differ_and_are_redacted_in_debug_output() {
         let (a, b) = (token("north"), token("north"));
         assert_ne!(a.secret, b.secret);
         assert_ne!(a.secret_hash(), b.secret_hash());
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn expiry_is_exact() {
+    fn token_is_valid_until_just_before_its_expiry_time() {
         let token = token("north");
         let end = token.expires().unwrap();
         assert_eq!(token.check_expiry(end - Duration::from_secs(1)), Ok(()));

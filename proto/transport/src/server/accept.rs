@@ -41,7 +41,9 @@ pub(crate) struct PeerStream {
     _permits: (OwnedSemaphorePermit, Option<ConnectionSlot<Member>>),
 }
 
-/// Why the server ended a connection.
+/// Why the server closed a connection. The variant's name appears in the log. `CertificateEnded` means that the
+/// client's certificate expired, and `AuthorityGone` that it no longer verifies under the current CAs and their
+/// revocation lists.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum CloseReason {
     Revoked,
@@ -186,12 +188,12 @@ impl Acceptor {
         let revocations = self.tls.revocations().clone();
         let info = PeerInfo { identity, certificate, remote, key_exchange, revocations };
         let presented = PresentedIdentity { info: info.clone(), chain, settings };
-        let end =
+        let close_signal_future =
             Box::pin(wait_for_close_reason(presented, self.options.clone(), self.stop.clone()));
         Ok(PeerStream {
             tls,
             info,
-            close_signal: end,
+            close_signal: close_signal_future,
             ended: None,
             _permits: (connection_permit, slot),
         })
@@ -213,9 +215,9 @@ impl PresentedIdentity {
                 // The sender was dropped, so the settings can no longer change.
                 std::future::pending::<()>().await;
             }
-            let members = self.settings.borrow_and_update().member_verifier.clone();
+            let verifier = self.settings.borrow_and_update().member_verifier.clone();
             let Some((leaf, intermediates)) = self.chain.split_first() else { continue };
-            let is_same_member = members
+            let is_same_member = verifier
                 .identify(leaf, intermediates, UnixTime::now())
                 .is_ok_and(|(member, _)| PeerIdentity::Member(member) == self.info.identity);
             if !is_same_member {
@@ -255,7 +257,8 @@ async fn wait_for_close_reason(
     }
 }
 
-/// Limits a revoked member that connected to enrol again to the lifetime of an anonymous connection.
+/// Completes after `lifetime` if the member is revoked, and never otherwise. A revoked member may connect only to enrol
+/// again, so it gets the same time limit as an anonymous client.
 async fn reenrolment_timeout(
     revocations: &RevocationList,
     member: &Member,

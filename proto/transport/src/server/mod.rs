@@ -23,7 +23,7 @@ pub struct ServerOptions {
     pub handshake_timeout: Duration,
     /// Maximum number of concurrent handshakes; further connections wait in the operating system's queue.
     pub max_handshakes: usize,
-    /// Maximum number of concurrent handshakes per address; further connections are closed at once.
+    /// Maximum number of concurrent handshakes per client IP address; further connections are closed at once.
     pub max_handshakes_per_address: usize,
     /// Maximum number of concurrent connections of members; further ones are refused.
     pub max_connections: usize,
@@ -59,8 +59,8 @@ impl Default for ServerOptions {
     }
 }
 
-/// The aggregator's TLS settings. They can be replaced while it serves: the new ones apply to new
-/// connections, and a live one whose certificate they no longer accept is closed.
+/// The aggregator's TLS settings. They can be replaced while it serves: the new ones apply to new connections, and an
+/// open connection is closed if they no longer accept its client certificate.
 #[derive(Debug)]
 pub struct ServerTls {
     current: watch::Sender<Arc<TlsSnapshot>>,

@@ -12,12 +12,12 @@ use crate::error::TransportError;
 use crate::server::accept;
 use crate::server::{ServerOptions, ServerTls};
 
-/// HTTP/2 flow-control windows: one stream may have this much in flight.
+/// Size of the HTTP/2 flow-control windows, which bound the data in flight from a client per stream and per connection.
 const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Maximum payload of an HTTP/2 frame. Every connection keeps a buffer of this size. With its 9-byte header, such a
 /// frame fills exactly three TLS records.
 const MAX_FRAME_BYTES: u32 = 48 * 1024 - 9;
-/// Largest set of HTTP headers.
+/// Maximum total size of a request's HTTP headers.
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
 /// Maximum number of concurrent calls per connection.
 const MAX_STREAMS: u32 = 16;

@@ -10,10 +10,10 @@ use tonic::{Code, Status};
 use tributary_wire::limits::MAX_MESSAGE_BYTES;
 use tributary_wire::v1::NodeFrame;
 
-/// Bytes before a message: whether it is compressed, and its length.
+/// Size of the prefix of a gRPC message: a compression flag (1 byte) and the message's length (4 bytes).
 const PREFIX_BYTES: usize = 5;
 
-/// The frames of one session.
+/// The stream of frames that a node sends in a session.
 #[derive(Debug)]
 pub struct NodeFrames {
     body: Body,
@@ -33,8 +33,8 @@ impl NodeFrames {
     /// The next frame; `None` once the node has ended or cancelled the call. This method is cancellation safe.
     ///
     /// # Errors
-    /// [`Code::OutOfRange`] for a message above [`MAX_MESSAGE_BYTES`], before any of it is kept; others if the
-    /// connection breaks or the bytes are not a valid frame. After an error, the stream is at its end.
+    /// [`Code::OutOfRange`] for a message above [`MAX_MESSAGE_BYTES`], before any of it is buffered; another status if
+    /// the connection breaks or the bytes are not a valid frame. After an error, the stream is at its end.
     pub async fn message(&mut self) -> Result<Option<NodeFrame>, Status> {
         let next = self.next().await;
         if !matches!(next, Ok(Some(_))) {

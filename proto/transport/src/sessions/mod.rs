@@ -1,8 +1,9 @@
-//! The call `Federation.Session` at the aggregator, in gRPC's framing (PROTOCOL-HTTP2.md, "Length-Prefixed-Message").
+//! The aggregator's side of the streaming call `Federation.Session`, with its own implementation of gRPC's message
+//! framing (gRPC's PROTOCOL-HTTP2.md, "Length-Prefixed-Message").
 //!
-//! The generated service would copy an aggregated vector once for every node that fetches it, and keep buffers as long
-//! as the longest message for as long as a session lasts: about a megabyte per node. This implementation avoids both,
-//! and treats frames as opaque.
+//! The service that tonic generates would copy an aggregated vector once for every node that fetches it, and keep
+//! buffers of the largest message's size until the session ends: about a megabyte per node. This implementation avoids
+//! both, and treats frames as opaque.
 
 mod client;
 mod incoming;

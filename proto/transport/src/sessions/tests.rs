@@ -29,9 +29,9 @@ impl http_body::Body for ChunkedBody {
     }
 }
 
-fn frames_from_chunks(bytes: &[u8], piece: usize) -> NodeFrames {
+fn frames_from_chunks(bytes: &[u8], chunk_bytes: usize) -> NodeFrames {
     NodeFrames::new(Body::new(ChunkedBody(
-        bytes.chunks(piece).map(Bytes::copy_from_slice).collect(),
+        bytes.chunks(chunk_bytes).map(Bytes::copy_from_slice).collect(),
     )))
 }
 
@@ -59,8 +59,8 @@ async fn node_frames_decode_for_any_split_of_the_stream() {
     let body =
         EncodeBody::new_client(encoder, tokio_stream::iter(sent.clone().map(Ok)), None, None);
     let bytes = collect_chunks(Body::new(body)).await.concat();
-    for piece in [1, 2, 5, 6, 47, bytes.len()] {
-        let mut frames = frames_from_chunks(&bytes, piece);
+    for chunk_bytes in [1, 2, 5, 6, 47, bytes.len()] {
+        let mut frames = frames_from_chunks(&bytes, chunk_bytes);
         for frame in &sent {
             assert_eq!(frames.message().await.unwrap().as_ref(), Some(frame));
         }
@@ -78,6 +78,7 @@ async fn malformed_or_oversized_frame_ends_the_session() {
         // ignored.
         (&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0], Code::Internal),
         (&[0, 0, 0, 0, 1, 255, 0, 0, 0, 0, 0], Code::Internal),
+        // The stream ends within a length prefix, or before the announced message.
         (&[0, 0, 0], Code::Internal),
         (&[0, 0, 0, 0, 1], Code::Internal),
     ] {

@@ -41,7 +41,7 @@ pub fn agency(name: &str) -> AgencyName {
     AgencyName::new(name).unwrap()
 }
 
-/// A fresh authority that has existed for a day.
+/// Creates a CA whose validity began a day ago, so that tests can issue certificates in the past.
 pub fn new_test_ca() -> CertificateAuthority {
     let yesterday = SystemTime::now() - 24 * HOUR;
     CertificateAuthority::create("test", TrustDomain::default(), yesterday, 240 * HOUR).unwrap().0
@@ -166,7 +166,7 @@ impl TestServer {
     }
 }
 
-/// Limits for tests.
+/// Returns server options with a short handshake timeout and shutdown grace period.
 pub fn short_timeouts() -> ServerOptions {
     ServerOptions {
         handshake_timeout: Duration::from_secs(3),
@@ -199,7 +199,8 @@ impl Session {
     }
 }
 
-/// A session handler that reports the caller's identity and then echoes every secure-aggregation frame.
+/// A session handler that reports the caller's identity and key exchange group in `Welcome::software_version`, and then
+/// echoes every secure-aggregation frame.
 struct Echo;
 
 #[tonic::async_trait]
@@ -245,7 +246,7 @@ impl Federation for Echo {
     }
 }
 
-/// An enrolment service that issues a certificate for any token of this CA.
+/// An enrolment service that issues a certificate for any well-formed token, unless its member is named `unknown`.
 struct TestEnrolmentService {
     ca: Arc<CertificateAuthority>,
     tamper: Arc<Mutex<Option<Tamper>>>,

@@ -22,17 +22,17 @@ fn main() -> Result<()> {
     let proto = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let schema = proto.join("wire/proto/tributary.proto");
     let schema_bytes = fs::read(&schema).with_context(|| schema.display().to_string())?;
-    for (user, builder) in [("wire", messages()), ("transport", services())] {
+    for (crate_dir, builder) in [("wire", messages()), ("transport", services())] {
         let code = generate(&schema, builder)?;
         let hash = Sha256::new().chain_update(&schema_bytes).chain_update(&code).finalize();
         let hash: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
         let fresh = format!("// schema and code: {hash}\n{code}");
-        let path = proto.join(user).join("src/gen").join(FILE);
+        let path = proto.join(crate_dir).join("src/gen").join(FILE);
         if !is_check {
             fs::write(&path, fresh).with_context(|| path.display().to_string())?;
         } else if !fs::read_to_string(&path).is_ok_and(|text| text == fresh) {
             bail!(
-                "proto/{user}/src/gen/{FILE} does not match the schema; regenerate it with `cargo run \
+                "proto/{crate_dir}/src/gen/{FILE} does not match the schema; regenerate it with `cargo run \
                  --manifest-path proto/wire/generate/Cargo.toml`"
             );
         }
@@ -40,7 +40,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Generates only the messages, so that their users need no networking dependencies.
+/// Returns the builder for the messages only, so that crates which use them need no networking dependencies.
 fn messages() -> Builder {
     tonic_prost_build::configure()
         .build_client(false)

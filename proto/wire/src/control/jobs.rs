@@ -55,7 +55,8 @@ pub struct SubmitJob {
     pub job_toml: String,
     /// A finished job whose model this job continues to train.
     pub from_job: Option<JobName>,
-    /// The same job before its defaults were filled in. An older aggregator ignores it and runs `job_toml`.
+    /// The same job file before the client filled in its defaults, which leaves them "open" for the aggregator to
+    /// choose. An older aggregator ignores it and runs `job_toml`.
     pub open_job_toml: Option<String>,
 }
 

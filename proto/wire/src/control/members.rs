@@ -224,7 +224,7 @@ impl From<RevocationReply> for v1::RevokeReply {
 
 /// A secret, single-use sign-in link.
 pub struct PortalLink {
-    /// The address.
+    /// The URL that signs the user in to the portal.
     pub link: Zeroizing<String>,
 }
 

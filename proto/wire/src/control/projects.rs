@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_exactly_one_change() {
+    fn project_request_must_contain_exactly_one_kind_of_change() {
         let (project, ada) = (Text::clipped("cardio"), vec![Text::clipped("researcher/ada")]);
         let members = ProjectChange::Members { project: project.clone(), add: ada, remove: vec![] };
         let changes =

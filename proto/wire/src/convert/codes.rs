@@ -1,4 +1,4 @@
-//! Reason codes to and from their numbers. Unknown numbers and 0 are refused.
+//! Conversions between reason codes and their protobuf enum numbers. Unknown numbers and 0 (unspecified) are rejected.
 
 use crate::control::Arrangement;
 use crate::error::WireError;

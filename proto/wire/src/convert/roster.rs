@@ -72,6 +72,7 @@ mod tests {
         };
         let valid = reply(&[("nih", &[1; 32]), ("va", &[2; 32])]);
         assert_eq!(v1::RosterReply::from(Roster::try_from(valid.clone()).unwrap()), valid);
+        // The second entry has a repeated name, a repeated key, a short key or an invalid name.
         for second in
             [("nih", &[2; 32][..]), ("va", &[1; 32]), ("va", &[2; 31]), ("v\na", &[2; 32])]
         {

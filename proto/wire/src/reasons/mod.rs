@@ -141,7 +141,8 @@ pub struct AgencyRefusal {
 }
 
 impl RefusalReason {
-    /// The code, unless the detail [replaces it](RefusalDetail::replaces_code).
+    /// Returns the code if it describes the cause, and `None` if the detail [replaces
+    /// it](RefusalDetail::replaces_code).
     pub fn cause(&self) -> Option<RefusalCode> {
         self.code.filter(|_| !self.detail.is_some_and(RefusalDetail::replaces_code))
     }

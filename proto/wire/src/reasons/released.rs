@@ -113,8 +113,8 @@ pub fn outcome_text(outcome: JobOutcome, text: &str) -> String {
     format!("{outcome}: {text}")
 }
 
-/// Formats a waiting job's message for older clients. Returns `text`, with the legacy prefix added if they could not
-/// otherwise parse the reason.
+/// Formats a waiting job's message for older clients. Returns `text`, with the legacy prefix added if those clients
+/// could not otherwise parse the reason.
 pub fn wait_text(reason: &WaitReason, dataset: &str, text: &str) -> String {
     match reason {
         _ if parse_wait(text).as_ref() == Some(reason) => text.to_owned(),

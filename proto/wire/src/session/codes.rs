@@ -46,7 +46,7 @@ codes! {
     RefusalCode {
         /// The job costs more epsilon than the agency's policy allows.
         PolicyEpsilon = "policy-epsilon",
-        /// The job's delta is above the policy's.
+        /// The job's delta is above the policy's maximum.
         PolicyDelta = "policy-delta",
         /// The job allows unmasking a sum with fewer survivors than the policy's minimum.
         PolicySurvivors = "policy-survivors",
@@ -109,7 +109,8 @@ codes! {
         ProjectRequired = "project-required",
         /// With [`RefusalCode::Unsupported`]: the job has already ended at this node, for example because of a restart.
         AlreadyEnded = "already-ended",
-        /// With [`RefusalCode::NotApproved`]: the job waits until the operator has fetched its pretrained model or tokenizer.
+        /// With [`RefusalCode::NotApproved`]: the job waits until the node's operator has fetched the job's pretrained
+        /// model or tokenizer.
         ModelMissing = "model-missing",
     }
 }
@@ -119,7 +120,7 @@ codes! {
     StudyAnswer {
         /// A data steward has not yet decided.
         Waits = "waits",
-        /// Jobs of the study may run, within its bounds.
+        /// Jobs of the study may run, within its epsilon limit and until its end date.
         Approved = "approved",
         /// A data steward has refused the study or withdrawn the approval.
         Refused = "refused",
@@ -178,7 +179,7 @@ codes! {
         DiskError = "disk-error",
         /// The node is still busy with earlier work.
         Busy = "busy",
-        /// The node has already uploaded in this attempt.
+        /// The node has already uploaded a masked vector in this attempt.
         AttemptSpent = "attempt-spent",
         /// The dataset is not the one that was approved.
         DatasetChanged = "dataset-changed",
@@ -194,9 +195,9 @@ codes! {
     SessionRefusalCode {
         /// The protocol versions do not agree.
         Version = "version",
-        /// The first frame was not an acceptable hello.
+        /// The first frame was not a valid `Hello`.
         BadHello = "bad-hello",
-        /// A later frame broke the format.
+        /// A frame after the `Hello` violated the wire format.
         BadFrame = "bad-frame",
         /// The client certificate is valid, but the agency is not enrolled.
         UnknownAgency = "unknown-agency",
@@ -204,7 +205,7 @@ codes! {
         Revoked = "revoked",
         /// The agency has opened a newer session.
         Replaced = "replaced",
-        /// Too many sessions.
+        /// The aggregator has too many sessions.
         Busy = "busy",
         /// The aggregator is stopping; connect again later.
         ShuttingDown = "shutting-down",

@@ -22,8 +22,8 @@ pub use server::{
 
 use std::fmt;
 
-/// One frame of the secure-aggregation protocol, for the state machines of a job. The same in both
-/// directions.
+/// One frame of the secure-aggregation protocol, for the state machines of a job. Nodes and the aggregator both send
+/// this type.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secagg {
     /// The job's hash.

@@ -105,7 +105,7 @@ pub struct Dataset {
     pub name: DatasetName,
     /// The declared, public, constant number of records, at least 1.
     pub declared_records: u64,
-    /// The hash of the dataset card, or `None` if there is no card or the node's software is older.
+    /// The hash of the dataset card, or `None` if there is no card or the node's software predates dataset cards.
     pub card: Option<[u8; 32]>,
 }
 
@@ -116,7 +116,7 @@ pub struct Card {
     pub dataset: DatasetName,
     /// Canonical JSON, at most [`crate::limits::MAX_CARD_BYTES`].
     pub card: Vec<u8>,
-    /// Ed25519 signature over its hash.
+    /// The agency's Ed25519 signature over the hash of `card`.
     pub signature: [u8; 64],
 }
 

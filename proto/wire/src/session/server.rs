@@ -12,7 +12,7 @@ use crate::text::Text;
 pub enum ToNode {
     /// The first frame of an accepted session.
     Welcome(Welcome),
-    /// The session is over.
+    /// The aggregator refuses or ends the session.
     Refused(Refused),
     /// A job for the node to check and answer.
     JobOffer(JobOffer),
@@ -29,7 +29,7 @@ pub enum ToNode {
     JobEnd(JobEnd),
     /// The signed head of a job log.
     Checkpoint(Checkpoint),
-    /// A request for a dataset card. It is sent only to a node that announced one.
+    /// A request for a dataset card. It is sent only to a node whose `Hello` included the card's hash.
     CardRequest {
         /// The dataset.
         dataset: DatasetName,
@@ -37,7 +37,7 @@ pub enum ToNode {
     /// A data access request. It is sent only to a node that supports studies.
     StudyOffer(StudyOffer),
     /// The last position of the agency's budget ledger that the aggregator recorded, if any. It is sent only to a node
-    /// that reported its own.
+    /// that reported its ledger's position in its `Hello`.
     KnownLedger(Option<LedgerMark>),
 }
 
@@ -55,10 +55,11 @@ pub struct StudyOffer {
     pub requester: Option<Requester>,
 }
 
-/// The user who requests a job or study, for display to data stewards. It is not covered by their approval.
+/// The user who requests a job or study, for display to data stewards. A steward's signed approval does not cover this
+/// information.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Requester {
-    /// Role and name, or `local` for the aggregator's own machine.
+    /// The user as `role/name`, or `local` for a request made directly on the aggregator's machine.
     pub member: Text,
     /// Contact details, with one entry per source (an identity provider or an operator), at most
     /// [`crate::limits::MAX_PERSON_DETAILS`].

@@ -1,5 +1,5 @@
-//! The built-in certificate authority of the aggregator: one self-signed root that issues the
-//! aggregator's own certificate and short-lived ones for agencies. ECDSA P-256 throughout.
+//! The built-in certificate authority of the aggregator: one self-signed root that issues the aggregator's own
+//! certificate and short-lived ones for agencies and users. All keys are ECDSA P-256.
 //!
 //! The CA performs no authorisation, which is the enrolment token's role, and keeps no list of issued certificates.
 
@@ -30,13 +30,14 @@ pub enum CaError {
     /// The authority's own certificate has expired.
     #[error("the certificate authority expired at {0}; set up a new one and enrol again")]
     AuthorityExpired(String),
-    /// The request is not well formed, or its signature is not by the key it holds.
+    /// The certificate request is malformed, is not signed with the key that it contains, or has an unsupported key
+    /// type.
     #[error("certificate request refused: {0}")]
     Request(String),
-    /// A name that cannot be in a certificate.
+    /// A server name is neither a DNS name nor an IP address.
     #[error("{0:?} is neither a DNS name nor an IP address")]
     ServerName(String),
-    /// A validity of zero, or one past the year 9999.
+    /// The validity period is zero, or ends after the year 9999.
     #[error("the requested validity is out of bounds")]
     Validity,
     /// The cryptographic library failed.
@@ -80,8 +81,8 @@ impl CertificateAuthority {
     /// Loads a CA from its stored certificate and key.
     ///
     /// # Errors
-    /// [`CaError::Authority`] if they are unreadable, do not belong together or are not an
-    /// authority's.
+    /// [`CaError::Authority`] if either is unreadable, the key does not match the certificate, or the certificate is
+    /// not a CA certificate.
     pub fn from_pem(
         certificate_pem: &str,
         key_pem: &str,
@@ -151,13 +152,13 @@ impl CertificateAuthority {
         self.issue_member(request_der, &Member::Agency(agency.clone()), validity, now)
     }
 
-    /// A certificate for the key of a PKCS#10 request, in the name of `member`. Returns PEM.
+    /// Issues a certificate for the key of a PKCS#10 request, in the name of `member`. Returns PEM.
     ///
     /// Only the key and the proof of possessing it are taken from the request: every name, usage
     /// and constraint it asks for is ignored.
     ///
     /// # Errors
-    /// [`CaError::Request`] if it is malformed, not self-signed or not ECDSA P-256; else as
+    /// [`CaError::Request`] if the request is malformed, not self-signed or not ECDSA P-256; else as
     /// [`CertificateAuthority::issue_server`].
     pub fn issue_member(
         &self,
@@ -264,6 +265,7 @@ fn x509_time(time: SystemTime) -> Result<time::OffsetDateTime, CaError> {
 fn random_serial() -> Result<SerialNumber, CaError> {
     let mut bytes = [0; 16];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|e| CaError::Generator(e.to_string()))?;
+    // Clear the sign bit, and set the next bit so that the DER encoding always has 16 bytes.
     bytes[0] = (bytes[0] & 0x7f) | 0x40;
     Ok(SerialNumber::from_slice(&bytes))
 }

@@ -87,7 +87,7 @@ fn requested_names_and_extensions_are_ignored() {
 }
 
 #[test]
-fn requests_must_prove_their_key() {
+fn requests_need_a_valid_self_signature_by_a_p256_key() {
     let (ca, _) = authority();
     let issue = |der: &[u8]| ca.issue_agency(der, &north(), DAY, now());
     let mut forged = CertificateRequest::generate().unwrap().request_der;
@@ -159,6 +159,7 @@ fn ca_loads_from_pem_and_rejects_mismatched_files() {
     });
     let (_, other_key) = authority();
     let server = ca.issue_server(&["localhost"], DAY, now()).unwrap();
+    // The cases are: another CA's key, a chain of two certificates, a leaf certificate, no certificate and no key.
     for (certificate, key) in [
         (ca.certificate_pem(), other_key.as_str()),
         (server.chain_pem.as_str(), server.key_pem.as_str()),

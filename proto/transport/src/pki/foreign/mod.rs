@@ -99,7 +99,7 @@ pub(crate) fn webpki(
     lists: Vec<CertificateRevocationListDer<'static>>,
 ) -> Result<Arc<dyn ClientCertVerifier>, String> {
     let roots = root_store(roots)?;
-    // These settings have no effect without revocation lists.
+    // The two revocation settings have no effect without revocation lists.
     WebPkiClientVerifier::builder_with_provider(roots, tls::provider())
         .allow_unauthenticated()
         .with_crls(lists)
@@ -163,6 +163,7 @@ impl ForeignVerifier {
         self.crl_fault.as_ref().map_or_else(|| error.to_string(), ToString::to_string)
     }
 
+    /// Returns the CA's subject names, which TLS sends to help a client choose its certificate.
     pub(crate) fn hints(&self) -> &[DistinguishedName] {
         self.webpki.root_hint_subjects()
     }
