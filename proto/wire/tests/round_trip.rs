@@ -22,6 +22,7 @@ fn one_of<T: Copy + std::fmt::Debug>(all: &'static [T]) -> impl Strategy<Value =
 }
 
 fn hello() -> impl Strategy<Value = Hello> {
+    // Maps each dataset's name to its declared record count.
     let dataset = btree_map("[a-z0-9-]{1,63}", 1..=u64::MAX, 0..6);
     let resume = proptest::option::of((
         any::<[u8; 32]>(),
@@ -29,6 +30,7 @@ fn hello() -> impl Strategy<Value = Hello> {
         any::<Option<u32>>(),
         any::<Option<[u8; 32]>>(),
     ));
+    // The random `version` also varies the optional fields and the list lengths, through arbitrary remainders.
     (any::<u32>(), text(), dataset, resume).prop_map(
         |(version, software_version, datasets, resume)| Hello {
             manifest_version: version % 7,
@@ -203,8 +205,8 @@ fn to_node() -> impl Strategy<Value = ToNode> {
     prop_oneof![
         checkpoint.prop_map(ToNode::Checkpoint),
         (some_bytes(), text(), proptest::option::of(requester())).prop_map(
-            |(study, why, requester)| {
-                let ended = Some(why).filter(|why| !why.as_str().is_empty());
+            |(study, end_reason, requester)| {
+                let ended = Some(end_reason).filter(|end_reason| !end_reason.as_str().is_empty());
                 ToNode::StudyOffer(StudyOffer { study, signature: [4; 64], ended, requester })
             }
         ),
@@ -281,19 +283,19 @@ fn enrolment_round_trips_and_hides_its_token() {
     assert!(!format!("{parsed:?}").contains("secret"));
     assert_eq!(v1::EnrolRequest::from(parsed), request);
 
-    let spaced = v1::EnrolRequest { token: "a b".into(), ..request.clone() };
+    let token_with_space = v1::EnrolRequest { token: "a b".into(), ..request.clone() };
     assert!(matches!(
-        enrolment::Enrol::try_from(spaced),
+        enrolment::Enrol::try_from(token_with_space),
         Err(WireError::Invalid { field: "enrol.token", .. })
     ));
-    let long = v1::EnrolRequest { token: "a".repeat(1025), ..request.clone() };
+    let overlong_token = v1::EnrolRequest { token: "a".repeat(1025), ..request.clone() };
     assert!(matches!(
-        enrolment::Enrol::try_from(long),
+        enrolment::Enrol::try_from(overlong_token),
         Err(WireError::Length { field: "enrol.token", found: 1025, .. })
     ));
-    let key = v1::EnrolRequest { signing_key: vec![5; 31], ..request };
+    let short_key = v1::EnrolRequest { signing_key: vec![5; 31], ..request };
     assert!(matches!(
-        enrolment::Enrol::try_from(key),
+        enrolment::Enrol::try_from(short_key),
         Err(WireError::Length { field: "enrol.signing_key", found: 31, .. })
     ));
 
@@ -305,9 +307,9 @@ fn enrolment_round_trips_and_hides_its_token() {
     };
     let wire = v1::EnrolReply::from(reply.clone());
     assert_eq!(enrolment::Enrolled::try_from(wire.clone()), Ok(reply));
-    let renamed = v1::EnrolReply { member: "North!".into(), ..wire };
+    let invalid_member_name = v1::EnrolReply { member: "North!".into(), ..wire };
     assert!(matches!(
-        enrolment::Enrolled::try_from(renamed),
+        enrolment::Enrolled::try_from(invalid_member_name),
         Err(WireError::Invalid { field: "enrolled.member", .. })
     ));
 }
@@ -322,6 +324,7 @@ fn renewal_round_trips_and_its_bounds_hold() {
     assert_eq!(renewal::Renew::try_from(wire.clone()), Ok(request));
     let without_csr = v1::RenewRequest { certificate_request: vec![], ..wire.clone() };
     assert_eq!(renewal::Renew::try_from(without_csr).unwrap().certificate_request, None);
+    // Invalid lists: a fingerprint that is one byte short, and too many fingerprints.
     for trusted_authorities in [vec![vec![1; 31]], vec![vec![1; 32]; 9]] {
         let invalid = v1::RenewRequest { trusted_authorities, ..wire.clone() };
         let error = renewal::Renew::try_from(invalid).unwrap_err();
@@ -358,6 +361,7 @@ fn control_requests_round_trip_and_enforce_their_limits() {
     assert!(!format!("{reply:?}").contains("secret"));
     let issued = control::IssuedToken::try_from(reply).unwrap();
     assert!(!format!("{issued:?}").contains("secret"));
+    // Invalid requests: an unknown role, no member, too long a validity, and a validity of zero.
     for (member, valid_hours) in [("king/ada", 1), ("", 1), ("north", 9000), ("north", 0)] {
         let invalid = v1::IssueTokenRequest { member: member.into(), valid_hours };
         assert!(control::IssueToken::try_from(invalid).is_err(), "{member} {valid_hours}");
@@ -368,6 +372,7 @@ fn control_requests_round_trip_and_enforce_their_limits() {
         let wire = v1::ArrangeJobRequest::from(arrange.clone());
         assert_eq!(control::ArrangeJob::try_from(wire), Ok(arrange));
     }
+    // Invalid requests: the unspecified enum value, an unknown enum value, and no job name.
     for (job, arrangement) in [("toy-1", 0), ("toy-1", 5), ("", 1)] {
         let invalid = v1::ArrangeJobRequest { job: job.into(), arrangement };
         assert!(control::ArrangeJob::try_from(invalid).is_err(), "{job} {arrangement}");
@@ -396,6 +401,7 @@ fn control_requests_round_trip_and_enforce_their_limits() {
     assert_eq!(v1::RevokeReply::from(parsed), revoked);
     let serial = control::Serial::new("7F:00").unwrap();
     assert_eq!(revoke("", "7f00"), Ok(control::Revoke::Certificate(serial)));
+    // Invalid requests: neither field, both fields, a serial that is not hexadecimal, and an overlong serial.
     for (member, serial) in [("", ""), ("north", "7f"), ("", "xyz"), ("", &"7".repeat(41))] {
         assert!(revoke(member, serial).is_err(), "{member} {serial}");
     }
@@ -423,6 +429,7 @@ fn the_catalogue_round_trips_and_its_bounds_hold() {
         assert_eq!(control::CatalogueSearch::try_from(wire), Ok(search));
     }
     let long = "x".repeat(257);
+    // Invalid requests: two names that are not AGENCY/DATASET, both fields, a line break, and overlong search text.
     for (words, dataset) in
         [("", "nih"), ("", "nih/a/b"), ("x", "nih/a"), ("a\nb", ""), (long.as_str(), "")]
     {

@@ -1,4 +1,4 @@
-//! Compares the parameters of models, which may take gigabytes.
+//! Compares the parameters of models without copying them, because they may occupy gigabytes.
 
 /// Returns whether two parameter vectors are bit-identical. Unlike with `==`, 0.0 differs from -0.0 and a NaN equals
 /// itself.

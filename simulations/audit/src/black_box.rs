@@ -25,12 +25,11 @@ struct Event {
 
 /// Returns a lower bound on the mechanism's epsilon at `delta`, with confidence `confidence`.
 ///
-/// (epsilon, delta)-DP means `P(E) <= e^epsilon Q(E) + delta` for every event E and both orders of the
-/// worlds. The event is chosen on the first half of the releases; on the second half the two
-/// probabilities are bounded after Clopper and Pearson, each at half the error allowed, and
-/// `epsilon >= ln((P - delta) / Q)` (Jagielski, Ullman, Oprea, "Auditing differentially private machine
-/// learning", 2020, section 4; Nasr et al., "Tight auditing of differentially private machine
-/// learning", 2023). 0 if nothing is refuted.
+/// (epsilon, delta)-DP means `P(E) <= e^epsilon Q(E) + delta` for every event E and both orders of the worlds. The
+/// event is chosen on the first half of the releases; on the second half the two probabilities get Clopper-Pearson
+/// bounds, each with error probability `(1 - confidence) / 2`, and `epsilon >= ln((P - delta) / Q)` (Jagielski, Ullman,
+/// Oprea, "Auditing differentially private machine learning", 2020, section 4; Nasr et al., "Tight auditing of
+/// differentially private machine learning", 2023). The result is 0 if the releases refute no epsilon.
 #[must_use]
 pub fn epsilon_lower_bound(worlds: &Worlds, delta: f64, confidence: f64) -> f64 {
     let alpha = (1.0 - confidence) / 2.0;
@@ -50,7 +49,7 @@ pub fn epsilon_lower_bound(worlds: &Worlds, delta: f64, confidence: f64) -> f64 
     best.map_or(0.0, |(_, event)| held_out_half.bound(event, delta, alpha).max(0.0))
 }
 
-/// The scores with and without the canary, each in ascending order.
+/// The projections with and without the canary, each in ascending order.
 struct SortedWorlds {
     without_canary: Vec<f64>,
     with_canary: Vec<f64>,
@@ -112,7 +111,7 @@ mod tests {
     use super::*;
     use rand_core::RngCore as _;
 
-    /// Draws standard normal scores, shifted by `mu` for the dataset with the canary.
+    /// Draws standard normal projections, shifted by `mu` for the dataset with the canary.
     fn normal(mu: f64, count: usize, seed: u64) -> Worlds {
         let mut rng = super::super::setting::audit_rng(seed, 0);
         let mut draw = || normal_quantile((rng.next_u64() >> 11) as f64 / (1_u64 << 53) as f64);
@@ -130,7 +129,7 @@ mod tests {
             let above = bounds.iter().filter(|b| **b > exact).count();
             assert!(above <= 3, "mu {mu}: {above} of 20 bounds exceed the exact epsilon {exact}");
             let mean = bounds.iter().sum::<f64>() / 20.0;
-            assert!(mean > 0.6 * exact, "{mu}: {mean} of {exact}");
+            assert!(mean > 0.6 * exact, "mu {mu}: mean bound {mean}, exact epsilon {exact}");
         }
     }
 

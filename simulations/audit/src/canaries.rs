@@ -19,7 +19,8 @@ use super::statistics::normal_cdf;
 const GUESS_FRACTIONS: [f64; 8] = [0.02, 0.05, 0.1, 0.2, 0.3, 0.5, 0.75, 1.0];
 
 impl Runner<'_> {
-    /// Checks the bound of Steinke et al. (theorem 5.2) and the Gaussian trade-off bound.
+    /// Checks that neither lower bound exceeds the accountant's epsilon: that of Steinke et al. (2023, theorem 5.2),
+    /// and the one that assumes a Gaussian mechanism.
     pub(super) fn one_run(&mut self, checks: &mut Vec<Check>) -> Result<(), SimulationError> {
         let canaries = self.effort.canaries;
         (self.progress)("one run", 0, 1);
@@ -82,9 +83,11 @@ impl Runner<'_> {
     }
 }
 
-/// Returns how many of the highest and of the lowest scores to guess: the number that gives the best bound for Gaussian
-/// scores `mu` apart. It depends on the plan, never on a release.
+/// Returns how many of the highest and of the lowest scores to guess: the number that gives the best bound if the
+/// scores of included and excluded canaries are Gaussian with means `mu` standard deviations apart. It depends on the
+/// plan, never on a release.
 fn guesses_on_each_side(canaries: usize, mu: f64, delta: f64, significance: f64) -> usize {
+    // The largest bound so far, and the number of guesses per side that gives it.
     let mut best = (-1.0, canaries / 2);
     for share in GUESS_FRACTIONS {
         let per_side = ((canaries as f64 * share / 2.0) as usize).max(1);
@@ -101,6 +104,7 @@ fn guesses_on_each_side(canaries: usize, mu: f64, delta: f64, significance: f64)
 
 /// Returns the expected fraction of included canaries among the top `share` of scores.
 fn accuracy(share: f64, mu: f64) -> f64 {
+    // Returns the fraction of all canaries that score above `threshold`, and the fraction of those that are included.
     let above = |threshold: f64| {
         let (excluded_tail, included_tail) = (normal_cdf(-threshold), normal_cdf(mu - threshold));
         (
@@ -108,6 +112,7 @@ fn accuracy(share: f64, mu: f64) -> f64 {
             included_tail / (excluded_tail + included_tail),
         )
     };
+    // Bisect for the threshold that a fraction `share` of the scores exceeds.
     let (mut low, mut high) = (-10.0, 10.0 + mu);
     for _ in 0..60 {
         let middle = f64::midpoint(low, high);

@@ -35,7 +35,7 @@ pub trait Mechanism {
     /// Returns the node's vector before masking, with `vector_len` lanes (integers modulo a power of two).
     ///
     /// # Errors
-    /// [`SimulationError::Trainer`] if the mechanism refuses.
+    /// [`SimulationError::Trainer`] if the mechanism cannot compute the vector.
     fn vector(
         &mut self,
         call: &MechanismCall<'_>,

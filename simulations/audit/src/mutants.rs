@@ -104,6 +104,7 @@ impl MutantPipeline {
         factor: f64,
     ) -> Result<Lanes, SimulationError> {
         let Some(planned) = call.noise else { return self.pipeline.vector(call, trainer) };
+        // The sampler does not accept a standard deviation below 0.5.
         let scaled_sampler = self.sampler((planned.sigma() * factor).max(0.5))?;
         self.pipeline.vector(&MechanismCall { noise: Some(&scaled_sampler), ..*call }, trainer)
     }
@@ -266,15 +267,16 @@ impl Mechanism for MutantPipeline {
 enum Fault {
     /// Uses a clip norm so large that nothing is clipped.
     NoClip,
-    /// Divides by the actual batch size and multiplies by the nominal size.
+    /// Divides by the actual batch size and multiplies by the nominal size, `BACKGROUND_RECORDS`.
     Mean,
     /// Samples a batch of this fixed size, using the given seed.
     Draw(usize, [u8; 32]),
-    /// Rounds the scaled sum.
+    /// Multiplies the sum by the given scale, rounds it with the given function, and divides it by the scale again.
     Round(f64, fn(f64) -> f64),
     /// Multiplies the gradient sum by this factor.
     Stretch(f64),
-    /// Rotates the sum and rounds it at the given scale, with the same draw for every coordinate.
+    /// Rotates the sum and rounds it at the given scale, with the same uniform random draw (the last field) for every
+    /// coordinate.
     SharedRounding(f64, Rotation, f64),
 }
 

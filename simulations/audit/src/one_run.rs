@@ -116,7 +116,8 @@ mod tests {
         Score { canaries, guesses, correct }
     }
 
-    /// (m, guesses, correct, delta, bound, bound for Gaussians at delta 1e-5), significance 0.05.
+    /// Known results at significance 0.05. Each row has the numbers of canaries, guesses and correct guesses, a delta,
+    /// the lower bound on epsilon at that delta, and the bound for Gaussian mechanisms at delta 1e-5.
     const KNOWN: [(u64, u64, u64, f64, f64, f64); 4] = [
         (100, 100, 80, 0.0, 0.958392, 2.130338),
         (1000, 200, 190, 1e-5, 2.393618, 3.916106),
@@ -126,11 +127,11 @@ mod tests {
 
     #[test]
     fn one_run_bounds_match_known_values() {
-        for (m, r, v, delta, expected, gaussian) in KNOWN {
-            let bound = epsilon_lower_bound(score(m, r, v), delta, 0.05);
-            assert!((bound - expected).abs() < 1e-4, "{m} {r} {v}: {bound}");
-            let bound = gaussian_epsilon_lower_bound(score(m, r, v), 1e-5, 0.05);
-            assert!((bound - gaussian).abs() < 1e-4, "{m} {r} {v}: {bound}");
+        for (canaries, guesses, correct, delta, expected, gaussian) in KNOWN {
+            let bound = epsilon_lower_bound(score(canaries, guesses, correct), delta, 0.05);
+            assert!((bound - expected).abs() < 1e-4, "{canaries} {guesses} {correct}: {bound}");
+            let bound = gaussian_epsilon_lower_bound(score(canaries, guesses, correct), 1e-5, 0.05);
+            assert!((bound - gaussian).abs() < 1e-4, "{canaries} {guesses} {correct}: {bound}");
         }
     }
 
@@ -139,7 +140,7 @@ mod tests {
         let path = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("../../../shared/reference/audit_reference.csv");
         let Ok(text) = std::fs::read_to_string(&path) else {
-            println!("skipped: {} is not here", path.display());
+            println!("skipped: {} cannot be read", path.display());
             return;
         };
         let mut rows = 0;

@@ -17,7 +17,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// A record with every cell at a bound of its column, drawn at random.
+    /// Draws a random record in which every numeric value is the minimum or the maximum of its column.
     pub fn extreme(spec: &DataSpec, rng: &mut ChaCha20Rng) -> Self {
         let pick = |rng: &mut ChaCha20Rng, n: usize| (rng.next_u64() % n.max(1) as u64) as usize;
         let mut cells = Vec::new();
@@ -106,7 +106,7 @@ pub fn build_dataset(spec: &DataSpec, records: &[Record]) -> Result<Dataset, Sim
     }
     let (data, _) = Dataset::read_tolerant(text.as_bytes(), spec)?;
     if data.len() != records.len() {
-        let text = "the job's columns cannot hold the audit's records";
+        let text = "some of the audit's generated records are invalid for the job's columns";
         return Err(SimulationError::Data(text.into()));
     }
     Ok(data)

@@ -7,7 +7,7 @@ use std::fmt;
 use serde::Serialize;
 use tributary_render::{Table, Text};
 
-/// Whether a check holds.
+/// The outcome of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
@@ -99,7 +99,7 @@ pub struct Claim {
 /// The results of an audit.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Report {
-    /// Software, name and version.
+    /// Name and version of the software that ran the audit.
     pub software: String,
     /// The job's name.
     pub job: String,
@@ -113,17 +113,17 @@ pub struct Report {
     pub repetitions: u64,
     /// Number of draws from each noise sampler.
     pub samples: u64,
-    /// The plan's claim.
+    /// The planned privacy parameters that the audit tests.
     pub claim: Claim,
     /// Every check.
     pub checks: Vec<Check>,
     /// Lower bound on the job's epsilon at the job's delta, with confidence `confidence`. It is measured on one planned
-    /// release, and is valid because a job releases at least that much. It fills the field of the same name in a
+    /// release, and is valid because a job makes at least one such release. It fills the field of the same name in a
     /// privacy statement.
     pub audit_lower_bound: f64,
     /// Confidence of each epsilon bound.
     pub confidence: f64,
-    /// Whether every check holds.
+    /// Whether no check failed.
     pub passed: bool,
 }
 

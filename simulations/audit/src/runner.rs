@@ -43,7 +43,7 @@ pub(super) enum Stream {
     OneRun,
 }
 
-/// Two neighbouring tables of the first node, and the canary's direction, a unit vector.
+/// Two neighbouring tables of the first node, and the unit vector along the canary's gradient.
 struct Neighbours {
     without_canary: Vec<Dataset>,
     with_canary: Vec<Dataset>,
@@ -121,6 +121,7 @@ impl Runner<'_> {
         ];
         for (world, (name, background)) in backgrounds.into_iter().enumerate() {
             let pair = neighbours(&setting, &canary, &background, &gradient)?;
+            // Each set of background records uses two seed indices: one without the canary and one with it.
             let world = 2 * world as u32;
             checks.push(self.check_mean_shift(&mut setting, &pair, world, name)?);
             if self.subject.is_compact() && name == "against" {
@@ -130,7 +131,7 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Checks that rounding is unbiased and never moves a coordinate by one or more.
+    /// Checks that rounding is unbiased and never moves a coordinate by more than one integer unit.
     pub(super) fn check_rounding(
         &mut self,
         checks: &mut Vec<Check>,
@@ -145,20 +146,22 @@ impl Runner<'_> {
         let scale = setting.operation.scale();
         let exact = setting.clipped_sum(&data)?;
         let exact: Vec<f64> = setting.rotate(&exact).iter().map(|s| s * scale).collect();
+        // The statistical tests skip coordinates that are close to an integer, whose rounding error has almost no
+        // variance.
         let is_fractional = |exact: f64| (0.05..0.95).contains(&(exact - exact.floor()));
         let mut adjacent_errors = CorrelationSums::default();
         let nodes = [data];
         let rounds = self.effort.rounding;
-        let mut errors = vec![0.0; exact.len()];
-        let mut largest = 0.0_f64;
+        let mut error_sums = vec![0.0; exact.len()];
+        let mut largest_error = 0.0_f64;
         for round in 0..rounds {
             let seed = self.seed(Stream::Rounding, 0, round);
             let release = setting.release_sum(self.mechanism, &nodes, seed)?;
             let mut previous_error: Option<f64> = None;
-            for ((sum, exact), value) in errors.iter_mut().zip(&exact).zip(&release) {
+            for ((sum, exact), value) in error_sums.iter_mut().zip(&exact).zip(&release) {
                 let error = *value as f64 - exact;
                 *sum += error;
-                largest = largest.max(error.abs());
+                largest_error = largest_error.max(error.abs());
                 if is_fractional(*exact) {
                     let fraction = exact - exact.floor();
                     let error = error / (fraction * (1.0 - fraction)).sqrt();
@@ -171,13 +174,13 @@ impl Runner<'_> {
         }
         checks.push(Check::within(
             "rounding.largest",
-            largest,
+            largest_error,
             None,
             Some(1.0),
             "largest rounding error of a coordinate, in integer units",
         ));
         let (mut statistic, mut degrees_of_freedom) = (0.0, 0.0);
-        for (sum, exact) in errors.iter().zip(&exact) {
+        for (sum, exact) in error_sums.iter().zip(&exact) {
             if is_fractional(*exact) {
                 let fraction = exact - exact.floor();
                 statistic += sum * sum / (rounds as f64 * fraction * (1.0 - fraction));
@@ -225,7 +228,8 @@ impl Runner<'_> {
         Ok(Check::within("sensitivity.rounded", measured, None, Some(1.0), description))
     }
 
-    /// Checks that the canary moves the mean of many releases by no more than the planned bound.
+    /// Checks that the canary moves the mean of many releases by no more than the planned bound. `world` is the seed
+    /// index of the dataset without the canary, and `background` is the name of the set of background records.
     fn check_mean_shift(
         &mut self,
         setting: &mut Setting,
@@ -290,11 +294,11 @@ impl Runner<'_> {
                 (self.progress)(step, round, rounds);
             }
             let seed = |world| self.seed(stream, world, round);
-            let (first, second) = (seed(0), seed(1));
-            let release = setting.release_sum(self.mechanism, &pair.without_canary, first)?;
+            let (seed_without_canary, seed_with_canary) = (seed(0), seed(1));
+            let release = setting.release_sum(self.mechanism, &pair.without_canary, seed_without_canary)?;
             moments.add(&release);
             worlds.without_canary.push(project(&release, &pair.direction));
-            let release = setting.release_sum(self.mechanism, &pair.with_canary, second)?;
+            let release = setting.release_sum(self.mechanism, &pair.with_canary, seed_with_canary)?;
             worlds.with_canary.push(project(&release, &pair.direction));
         }
         Ok(worlds)

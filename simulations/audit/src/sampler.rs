@@ -74,7 +74,8 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
             format!("p-value of the histogram, {} bins, {draws} draws", counts.len()),
         ),
         Check::p_value(name("mean"), normal_p(sum / n.sqrt()), "p-value of the mean"),
-        // The fourth moment of a discrete Gaussian this wide is that of the normal distribution.
+        // At the tested sigmas, a discrete Gaussian has the normal distribution's fourth moment, so `squares` has
+        // variance `2 n`.
         Check::p_value(
             name("variance"),
             normal_p((squares - n) / (2.0 * n).sqrt()),
@@ -134,7 +135,8 @@ struct Bins {
 }
 
 impl Bins {
-    /// Creates bins that extend outwards while each still expects enough of the `draws` draws.
+    /// Creates bins that extend outwards while each is expected to receive at least `MIN_EXPECTED_PER_BIN` of the
+    /// `draws` draws.
     fn new(distribution: &ExactDistribution, width: i64, draws: f64) -> Self {
         let mass = |first: i64| {
             (first..first + width).map(|x| distribution.probability(x)).sum::<f64>() * draws
@@ -181,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn bins_hold_all_draws() {
+    fn bins_cover_the_whole_distribution() {
         for sigma in [3.0, 100.0, 1e4] {
             let distribution = ExactDistribution::new(sigma);
             let bins = Bins::new(&distribution, ((sigma / 8.0) as i64).max(1), 1e5);
@@ -217,7 +219,7 @@ mod tests {
         let correct_sampler = sampler(100.0);
         let checks = fit(100.0, 200_000, &mut || correct_sampler.sample(&mut rng) + 5);
         assert!(failed(&checks).contains(&"mean"));
-        // Cut off at three sigma.
+        // The draws are clamped to just below three sigma.
         let checks = fit(100.0, 200_000, &mut || correct_sampler.sample(&mut rng).clamp(-299, 299));
         assert!(failed(&checks).contains(&"tail"));
         // Only even values are drawn, which the moment and histogram tests cannot detect.

@@ -15,7 +15,7 @@ use super::runner::{FAINT_NOISE_MULTIPLIER, Runner, Stream};
 use super::setting::Setting;
 use super::statistics::chi_square_upper_p;
 
-/// Nodes that hold records.
+/// Maximum number of nodes that have records in this check.
 const NODES: usize = 4;
 
 /// Expected number of sampled background records per node.
@@ -178,6 +178,7 @@ fn decode_sample(release: &[f64], record_shifts: &[f64], node: usize) -> Option<
     (canary <= 1).then_some(SampledUnits { background: count(node)?, canary: canary == 1 })
 }
 
+/// Returns the inclusion indicator (0 or 1) minus its expected value, the sampling rate `q`.
 fn centred(included: bool, q: f64) -> f64 {
     f64::from(u8::from(included)) - q
 }
@@ -233,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn inclusion_is_two_sided() {
+    fn inclusion_p_value_is_two_sided() {
         assert!(included_p(250, 1000, 0.25) > 0.9);
         assert!(included_p(0, 1000, 0.25) < 1e-12 && included_p(1000, 1000, 0.25) < 1e-12);
     }
@@ -245,10 +246,11 @@ mod tests {
         (release[1], release[NODES + 1]) = (349.0, 52.0);
         let sampled = decode_sample(&release, &record_shifts, 1).unwrap();
         assert!(sampled.background == 7 && sampled.canary);
-        for (place, bad) in [(1, 325.0), (1, -50.0), (NODES + 1, 100.0), (NODES + 1, 25.0)] {
+        // These sums imply 6.5 background records, -1 background record, two canaries, and half a canary.
+        for (coordinate, impossible_sum) in [(1, 325.0), (1, -50.0), (NODES + 1, 100.0), (NODES + 1, 25.0)] {
             let mut changed = release;
-            changed[place] = bad;
-            assert!(decode_sample(&changed, &record_shifts, 1).is_none(), "{place} {bad}");
+            changed[coordinate] = impossible_sum;
+            assert!(decode_sample(&changed, &record_shifts, 1).is_none(), "{coordinate} {impossible_sum}");
         }
     }
 }

@@ -17,7 +17,8 @@ use tributary_training::{Batch, Rows, Trainer};
 use super::mechanism::{Mechanism, MechanismCall, Seed};
 use super::records::{Record, build_dataset, norm};
 
-/// Distance of an extreme cell from the mean, in standard deviations. This is the maximum that a node allows.
+/// Distance from the mean of an extreme value (one at a bound of its column), in standard deviations. This is the
+/// maximum that a node allows.
 const EXTREME_Z_SCORE: f32 = 6.0;
 
 /// Number of extreme records from which the canary is chosen.
@@ -27,8 +28,8 @@ const CANDIDATES: usize = 64;
 /// 3 and must be clipped. The ratio of noise to sensitivity does not depend on the clip norm.
 const MAX_PROBE_CLIP_NORM: f64 = 1.0;
 
-/// Resolution (integer units per root-mean-square coordinate) for reading a sum through compact encoding. It equals
-/// that of the default, non-compact encoding.
+/// Resolution (integer units per root-mean-square coordinate) at which compact encoding's rounding error does not
+/// obscure a sum. It equals that of the default, non-compact encoding.
 const FINE_RESOLUTION: f64 = 100.0;
 
 /// A job to audit.
@@ -59,7 +60,7 @@ impl Subject {
     /// Creates an audit subject from a job and its agencies' declared record counts, in the job's order.
     ///
     /// # Errors
-    /// If no plan follows from the job, or if its mode is not `record`.
+    /// If no valid plan can be derived from the job, or if its privacy mode is not `record`.
     pub fn new(
         job: &JobSpec,
         declared: &[u64],
@@ -204,7 +205,7 @@ impl Setting {
     /// The accountant's epsilon of one release, against the aggregator with the tolerated colluders.
     ///
     /// # Errors
-    /// From the accountant.
+    /// If the accountant cannot compute epsilon.
     pub fn accounted_epsilon(&self, delta: f64) -> Result<f64, SimulationError> {
         let curve = self.release.rdp().map_err(SimulationError::settings)?;
         Ok(tributary_dp::epsilon(&curve, delta).map_err(SimulationError::settings)?.epsilon)
@@ -265,7 +266,7 @@ impl Setting {
     /// node's index.
     ///
     /// # Errors
-    /// If the mechanism refuses or gives a vector of another length.
+    /// If the mechanism fails or returns a vector whose length differs from the plan's.
     pub fn release_sum(
         &mut self,
         mechanism: &mut dyn Mechanism,
@@ -300,15 +301,15 @@ impl Setting {
         build_dataset(&self.data, records)
     }
 
-    /// A record with every cell at a bound of its column, drawn at random.
+    /// Draws a random record in which every numeric value is the minimum or the maximum of its column.
     pub fn extreme_record(&self, rng: &mut ChaCha20Rng) -> Record {
         Record::extreme(&self.data, rng)
     }
 
-    /// A record's gradient before clipping, length d.
+    /// Returns a record's gradient before clipping, which has length `d`.
     ///
     /// # Errors
-    /// From the trainer.
+    /// If the trainer fails.
     pub fn gradient(&mut self, record: &Record) -> Result<Vec<f64>, SimulationError> {
         let data = self.dataset(std::slice::from_ref(record))?;
         self.on_full_batch(&data, |trainer, parameters, batch| {
@@ -316,10 +317,10 @@ impl Setting {
         })
     }
 
-    /// The clipped gradients of all records, summed, length d, in real units.
+    /// Returns the sum of all records' clipped gradients, before it is scaled to integer units. It has length `d`.
     ///
     /// # Errors
-    /// From the trainer.
+    /// If the trainer fails.
     pub fn clipped_sum(&mut self, data: &Dataset) -> Result<Vec<f64>, SimulationError> {
         let clip = self.operation.clip_norm();
         self.on_full_batch(data, |trainer, parameters, batch| {
@@ -331,7 +332,7 @@ impl Setting {
     /// with its gradient.
     ///
     /// # Errors
-    /// From the trainer.
+    /// If the trainer fails.
     pub fn canary(&mut self, rng: &mut ChaCha20Rng) -> Result<(Record, Vec<f64>), SimulationError> {
         let mut best: Option<(f64, Record, Vec<f64>)> = None;
         for _ in 0..CANDIDATES {

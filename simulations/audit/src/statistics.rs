@@ -4,7 +4,7 @@
 
 use statrs::distribution::{Beta, ChiSquared, ContinuousCDF, Normal};
 
-/// Two-sided p-value of a standard normal statistic; 0 for one that is not a number.
+/// Returns the two-sided p-value of a standard normal statistic, or 0 for NaN.
 #[must_use]
 pub fn normal_p(z: f64) -> f64 {
     if z.is_nan() { 0.0 } else { 2.0 * normal_upper_tail(z.abs()) }
@@ -80,6 +80,7 @@ pub fn gaussian_epsilon(mu: f64, q: f64, delta: f64) -> f64 {
         return 0.0;
     }
     let (mut low, mut high) = (0.0, 1.0);
+    // Bracket epsilon by doubling, then bisect. The doubling stops above 700, near where `exp(epsilon)` overflows.
     while gaussian_delta(mu, q, high) > delta && high < 700.0 {
         high *= 2.0;
     }
@@ -157,6 +158,7 @@ mod tests {
         assert!(gaussian_epsilon(1.0, 0.01, 1e-5) < 2.0);
         assert_eq!(gaussian_epsilon(0.0, 1.0, 1e-5), 0.0);
         // The exact epsilon never exceeds the accountant's upper bound.
+        // Each case is a sampling rate and a noise multiplier.
         for (q, z) in [(1.0, 1.0), (0.5, 2.0), (0.1, 0.7), (0.01, 1.0)] {
             let curve = tributary_dp::subsampled_gaussian(q, z).unwrap();
             for delta in [1e-2, 1e-5] {

@@ -38,10 +38,11 @@ pub(super) struct Drafting<'a> {
 }
 
 impl Drafting<'_> {
-    /// Makes all decisions and records them in the plan.
+    /// Makes all decisions and records them in `self.plan`. `origin` is a sentence that states how the job file was
+    /// produced.
     ///
     /// # Errors
-    /// If the table has nothing to learn, or the user does not answer a prompt.
+    /// If the table has no usable target or feature, or the user does not answer a prompt.
     pub fn draft(
         &mut self,
         origin: String,
@@ -93,7 +94,7 @@ impl Drafting<'_> {
         })
     }
 
-    /// An error about the table.
+    /// Returns a data error that consists of the table's path and `problem`.
     pub fn table_error(&self, problem: &str) -> SimulationError {
         SimulationError::Data(format!("{}: {problem}", self.options.table.display()))
     }

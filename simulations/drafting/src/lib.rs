@@ -1,8 +1,8 @@
 //! The `simulate new` command, which drafts a job and its simulation scenario from a table, and reports each automatic
 //! decision.
 //!
-//! Column bounds and category values are taken from the table. The job records this, because differential privacy does
-//! not cover them.
+//! Column bounds and category values are taken from the table. The job file states this in `bounds_from`, because
+//! differential privacy does not cover them.
 
 mod decide;
 mod detect;
@@ -43,7 +43,7 @@ const MAX_NOTES_PER_TOPIC: usize = 10;
 /// The result of `simulate new`.
 #[derive(Debug)]
 pub struct DraftOutput {
-    /// The scenario, which names the job beside it.
+    /// Path of the scenario file, which refers to the job file in the same directory.
     pub scenario: PathBuf,
     /// The decisions, as in `decisions.json`.
     pub decisions: Vec<Decision>,
@@ -55,8 +55,8 @@ pub struct DraftOutput {
 /// model.
 ///
 /// # Errors
-/// If the table cannot be read, has no such column or nothing to learn from, a question stays unanswered, or the files
-/// exist.
+/// If the table cannot be read, lacks a column that an option names, or has no usable target or feature; if the user
+/// does not answer a prompt; or if the files exist and `--replace` is not given.
 pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationError> {
     let dataset = sanitise_name(&table_name(&options.table));
     let out = options.out.clone().unwrap_or_else(|| PathBuf::from(format!("tributary-{dataset}")));
@@ -77,10 +77,10 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         .detect_file_format(&options.table, &NumberColumns::every())
         .map_err(with_options)?;
     let table_name = printable(&options.table.file_name().unwrap_or_default().to_string_lossy());
-    let names = (format!("Written by `simulate new` from {table_name}."), dataset);
+    let origin_and_dataset = (format!("Written by `simulate new` from {table_name}."), dataset);
     let drafted = match &options.base {
-        Some(base) => draft_tuning(options, &file, base, names),
-        None => draft_prediction(options, &file, names, ask),
+        Some(base) => draft_tuning(options, &file, base, origin_and_dataset),
+        None => draft_prediction(options, &file, origin_and_dataset, ask),
     };
     let drafted = drafted.map_err(with_options)?;
 
@@ -110,7 +110,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
 
 /// The contents of the drafted files, for either kind of job.
 struct DraftContents {
-    /// The job file.
+    /// The text of the job file.
     job: String,
     /// A phrase that describes the job's task.
     summary: String,
@@ -160,13 +160,13 @@ fn draft_tuning(
     options: &Options,
     file: &TableFile,
     base: &str,
-    names: (String, String),
+    origin_and_dataset: (String, String),
 ) -> Result<DraftContents, SimulationError> {
     // Use an absolute path, because the job file is not in the current directory.
     let folder = Path::new(base).canonicalize().ok().filter(|path| path.is_dir());
     let base_model =
         folder.map_or_else(|| base.to_owned(), |path| path.to_string_lossy().into_owned());
-    let (draft, site, decisions) = tuning::draft(options, file, base_model, names)?;
+    let (draft, site, decisions) = tuning::draft(options, file, base_model, origin_and_dataset)?;
     Ok(DraftContents {
         job: draft.to_toml(),
         summary: format!("tunes {}", printable(base)),

@@ -59,7 +59,7 @@ pub struct Options {
     /// Leave a column out. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub ignore: Vec<String>,
-    /// Read a column as a category, whatever it holds. Repeatable.
+    /// Read a column as a category, whatever its values are. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub category: Vec<String>,
     /// Read a column as numbers, and treat non-numeric cells as missing. Repeatable.
@@ -141,6 +141,7 @@ impl Roles {
             ("--duration", roles.duration),
             ("--exposure", roles.exposure),
         ];
+        // For each column, the command-line option that names it, if any.
         let mut flags: Vec<Option<&str>> = vec![None; table.names().len()];
         for (flag, index) in exclusive.into_iter().filter_map(|(flag, index)| Some((flag, index?)))
         {

@@ -26,7 +26,8 @@ impl<'a> Plan<'a> {
         Self { decisions: Vec::new(), conditions: Vec::new(), rules: Table::new(), file }
     }
 
-    /// Adds the mapping rule of a cleaned column.
+    /// Adds the mapping rule that applies `cleaning` (the handling of non-numeric cells and placeholder numbers) to a
+    /// column.
     pub fn clean(&mut self, column: &str, cleaning: &Cleaning) {
         let column_format = self.file.mapping().column_formats().get(column);
         if let Some(rule) = cleaning.rule(column_format.and_then(|format| format.decimal)) {

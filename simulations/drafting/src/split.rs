@@ -9,8 +9,8 @@ use tributary_job::draft::{Decision, Topic};
 
 use crate::profile::columns::Column;
 
-/// Maximum number of agencies created from a site column, and minimum rows per agency. Rows of other sites are
-/// distributed among them.
+/// Maximum number of agencies created from a site column, and minimum rows per agency. The rows of sites that do not
+/// become an agency are distributed among those that do.
 const SITE_LIMITS: (usize, u64) = (200, 20);
 
 /// Maximum number of distinct values in a site column.
@@ -21,7 +21,7 @@ const DEFAULT_AGENCY_COUNT: u64 = 5;
 
 /// Returns the agency names: the values of the site column, or generated names for a table of `rows` rows.
 pub(super) fn agencies(site: Option<&Column>, rows: u64) -> Result<Vec<String>, String> {
-    // Every agency needs a training row, and a fifth of the rows is held out.
+    // Every agency needs a training row, and a fifth of the rows is held out. A job needs at least three agencies.
     let numbers = 1..=(rows * 4 / 5).clamp(3, DEFAULT_AGENCY_COUNT);
     site.map_or_else(|| Ok(numbers.map(|number| format!("a{number:03}")).collect()), sites)
 }

@@ -11,10 +11,13 @@ use crate::options::Options;
 use crate::profile::columns::Columns;
 use crate::split::{agencies, merged_sites};
 
-/// Conventional column names for conversations. The next constants list those for answers, prompts and plain texts.
+/// Conventional column names for conversations.
 const CONVERSATIONS: [&str; 3] = ["messages", "conversations", "conversation"];
+/// Conventional column names for answers.
 const ANSWERS: [&str; 4] = ["completion", "answer", "response", "output"];
+/// Conventional column names for the parts of a prompt, in the order in which they are joined.
 const PROMPTS: [&str; 4] = ["instruction", "prompt", "question", "input"];
+/// Conventional column names for plain texts.
 const PLAIN: [&str; 2] = ["text", "content"];
 
 /// Chooses the columns and the agencies. Returns the draft, the column that names the agencies, and the decisions.
@@ -122,6 +125,8 @@ fn choose_texts(
 mod tests {
     use super::*;
 
+    /// Calls `choose_texts` with space-separated column names: `names` has all columns, and `lists` those with
+    /// conversations.
     fn choose_from(
         names: &str,
         lists: &str,

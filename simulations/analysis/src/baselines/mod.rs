@@ -27,7 +27,7 @@ use validation::{person_positions, split};
 
 pub use network::Passes;
 
-/// Hidden layer widths of the baseline network when the job's own model can only be trained by a federation.
+/// Hidden layer widths of the baseline network when the job trains trees and so has no network of its own.
 const DEFAULT_HIDDEN_LAYERS: [u32; 1] = [32];
 
 /// The models that are trained for a baseline.
@@ -64,7 +64,8 @@ pub struct Baselines {
     pub silos: Vec<(String, RankedBaselines)>,
 }
 
-/// Trains and evaluates all baselines deterministically. `done` receives the completed and total counts.
+/// Trains and evaluates all baselines deterministically. `done` receives the number of completed baselines and their
+/// total number.
 ///
 /// # Errors
 /// If a trainer fails.
@@ -87,7 +88,8 @@ pub fn run(
 }
 
 /// Trains baselines on the records of each group of agencies, and evaluates each group's best model on every test
-/// table. Uses one thread per concurrent trainer. The result is deterministic.
+/// table. A group is a list of indices into `tables.silos`. Groups are trained in parallel, on `trainers::concurrency`
+/// threads. The result is deterministic.
 ///
 /// # Errors
 /// If a trainer fails.
@@ -257,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pooled_beats_every_silo_on_a_rule_that_no_silo_sees_whole() {
+    fn pooled_baseline_beats_every_single_agency_on_non_iid_data() {
         let job = JobSpec::from_toml(include_str!("../../../scenarios/toy-job.toml")).unwrap();
         let synthetic = Synthetic {
             agencies: 5,

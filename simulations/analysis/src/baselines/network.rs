@@ -33,8 +33,9 @@ const MOMENTUM: f32 = 0.9;
 const ADAM_RATE: f32 = 0.005;
 /// Maximum passes when a network is trained to convergence.
 const MAX_CONVERGENCE_PASSES: u32 = 60;
-/// Number of times that training restores the best parameters and halves the learning rate before it stops.
-const HALVINGS: u32 = 5;
+/// Training to convergence stops after this many passes without a better validation loss. After each earlier such pass,
+/// it restores the best parameters and halves the learning rate.
+const CONVERGENCE_PATIENCE: u32 = 5;
 /// Hyperparameters of a language model if the job does not configure local training.
 const LANGUAGE_DEFAULTS: LocalSpec = LocalSpec {
     epochs: 1,
@@ -61,7 +62,8 @@ pub struct Passes {
 }
 
 impl Passes {
-    /// Trains on the given datasets, and calls `visit` with the parameters after each pass.
+    /// Trains on the given datasets, and after each pass calls `visit` with the number of completed passes and the
+    /// parameters.
     ///
     /// # Errors
     /// If the trainer or `visit` fails.
@@ -203,7 +205,7 @@ pub(super) fn fit(
             stalled_passes = if to_convergence { stalled_passes } else { 0 };
         } else {
             stalled_passes += 1;
-            if stalled_passes >= if to_convergence { HALVINGS } else { PATIENCE } {
+            if stalled_passes >= if to_convergence { CONVERGENCE_PATIENCE } else { PATIENCE } {
                 break;
             }
             if to_convergence {

@@ -60,15 +60,15 @@ pub(super) fn split(
         data.iter().enumerate().map(split_dataset).collect()
     };
     let has_training_and_validation = |parts: &Vec<ValidationSplit>| {
-        let training_rows = parts.iter().any(|(training_rows, _)| !training_rows.is_empty());
-        training_rows && parts.iter().any(|(_, validation)| !validation.is_empty())
+        let has_training_rows = parts.iter().any(|(training_rows, _)| !training_rows.is_empty());
+        has_training_rows && parts.iter().any(|(_, validation)| !validation.is_empty())
     };
     let has_person_ids = positions.is_some() || data.iter().all(|data| data.persons().is_some());
     // With few people, a tenth may be empty. Use the smallest share that selects at least one person.
     let person_splits = has_person_ids
         .then(|| (10..100).map(by_person).find(has_training_and_validation))
         .flatten();
-    // With only one person, fall back to holding out rows.
+    // Without person identifiers, or with only one person, fall back to holding out rows.
     let block_rows = |records: usize| match candidates {
         BaselineModels::SameNetwork => 1,
         BaselineModels::Best => (records / BLOCK_COUNT).max(1),
@@ -133,14 +133,14 @@ mod tests {
                 let tables = data.load(&agencies, spec).unwrap();
                 let positions = person_positions(&tables, &[0, 1]).unwrap();
                 let silos: Vec<&Dataset> = tables.silos.iter().map(|(_, data)| data).collect();
-                let (mut training_rows, mut validation) = (BTreeSet::new(), BTreeSet::new());
+                let (mut training_people, mut validation_people) = (BTreeSet::new(), BTreeSet::new());
                 for parts in split(&silos, positions.as_deref(), BaselineModels::Best) {
-                    training_rows.extend(parts.0.iter().map(|row| row % people));
-                    validation.extend(parts.1.iter().map(|row| row % people));
+                    training_people.extend(parts.0.iter().map(|row| row % people));
+                    validation_people.extend(parts.1.iter().map(|row| row % people));
                 }
-                let people_in_both_sets = training_rows.intersection(&validation).count();
+                let people_in_both_sets = training_people.intersection(&validation_people).count();
                 assert_eq!(
-                    (people_in_both_sets, validation.is_empty()),
+                    (people_in_both_sets, validation_people.is_empty()),
                     (usize::from(people == 1), false),
                     "{people}"
                 );

@@ -18,7 +18,7 @@ use tributary_training::scoring::numeric_targets::to_label_units;
 use tributary_federation::tables::data::all_rows;
 
 /// Minimum average number of records per bin of the calibration curve.
-const MIN_GROUP_RECORDS: usize = 40;
+const MIN_RECORDS_PER_BIN: usize = 40;
 
 /// A record's prediction and its label.
 type Pair = (f64, f64);
@@ -52,7 +52,7 @@ pub fn measure(
     evaluation: &Evaluation,
 ) -> Option<Calibration> {
     let (rows, label) = (all_rows(table), &job.data.label);
-    let (labels, column, model) = (table.labels(&rows), &label.column, evaluation.log_loss?);
+    let (labels, column, model_loss) = (table.labels(&rows), &label.column, evaluation.log_loss?);
     let persons = table.persons().map_or(table.len(), |persons| persons.len());
     let records_per_person = table.len() as f64 / persons.max(1) as f64;
     let comparer = |estimator| Comparer { estimator, records_per_person };
@@ -60,7 +60,7 @@ pub fn measure(
         predictions.into_iter().zip(labels.iter().copied().map(f64::from)).collect()
     };
     let probabilities = || pair_with_labels(predictions.iter().copied().map(f64::from).collect());
-    let (kind, constant, (means, curve)) = match &label.values {
+    let (kind, constant_loss, (means, curve)) = match &label.values {
         LabelValues::Binary { positive, .. } if table.has_durations() => {
             let interval_ends = job.model.family().intervals();
             // Durations are `f32`, so round the horizon likewise. Otherwise a duration equal to the last interval's
@@ -94,7 +94,7 @@ pub fn measure(
         }
         LabelValues::NextToken => return None,
     };
-    Some(Calibration::new(kind, LossComparison { model, constant, margin: 0.0 }, means, curve))
+    Some(Calibration::new(kind, LossComparison { model: model_loss, constant: constant_loss, margin: 0.0 }, means, curve))
 }
 
 impl Comparer {
@@ -149,11 +149,11 @@ impl Comparer {
     /// share a bin.
     fn curve(self, mut pairs: Vec<Pair>) -> Vec<Comparison> {
         pairs.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then(a.1.total_cmp(&b.1)));
-        let groups = (pairs.len() / MIN_GROUP_RECORDS).clamp(1, CURVE_GROUPS);
+        let bins = (pairs.len() / MIN_RECORDS_PER_BIN).clamp(1, CURVE_GROUPS);
         let (mut curve, mut start) = (Vec::new(), 0);
-        for group in 1..=groups {
-            let last = (group * pairs.len() / groups).checked_sub(1).map(|index| pairs[index].0);
-            let end = pairs.partition_point(|(predicted, _)| Some(*predicted) <= last);
+        for bin in 1..=bins {
+            let largest_prediction = (bin * pairs.len() / bins).checked_sub(1).map(|index| pairs[index].0);
+            let end = pairs.partition_point(|(predicted, _)| Some(*predicted) <= largest_prediction);
             if end > start {
                 curve.push(self.compare(&pairs[start..end]));
                 start = end;
@@ -162,6 +162,8 @@ impl Comparer {
         curve
     }
 
+    /// Returns the mean prediction, the observed mean, and the 95 % margin of error of their difference for a single
+    /// comparison.
     fn compare(self, pairs: &[Pair]) -> Comparison {
         let (records, predicted) = (pairs.len() as f64, average(pairs, |pair| pair.0));
         let mean_label = || average(pairs, |pair| pair.1);
@@ -176,9 +178,9 @@ impl Comparer {
             }
             Estimator::Continuous => {
                 let bias = mean_label() - predicted;
-                let residual =
+                let residual_variance =
                     average(pairs, |(prediction, label)| (label - prediction - bias).powi(2));
-                (mean_label(), residual * self.records_per_person / records)
+                (mean_label(), residual_variance * self.records_per_person / records)
             }
         };
         Comparison { records, predicted, observed, margin: z_score(1) * variance.sqrt() }

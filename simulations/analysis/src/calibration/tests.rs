@@ -21,7 +21,8 @@ fn draw(record: u32) -> f64 {
     (f64::from(record) * 0.618_033_988_75).fract()
 }
 
-/// A job with this label and model, and a table with the cells `y,time` of each record.
+/// Returns a job and its table. `label` and `model` are TOML keys to add to the job's settings of those names. `cells`
+/// gives a record's CSV values for the columns `y,time`.
 fn table(label: &str, model: &str, cells: impl Fn(u32) -> String) -> (JobSpec, Dataset) {
     let job = format!(
         "name = \"t\"\ndescription = \"Test.\"\nagencies = [\"a\", \"b\", \"c\"]\ndataset = \"d\"\n\
@@ -70,11 +71,11 @@ fn underestimated_probabilities_cause_a_calibration_warning() {
         underestimate_warnings[1].contains("% predicted, 25.0 % observed (y = 1)"),
         "{underestimate_warnings:?}"
     );
-    assert_eq!(calibration_for(|_| 0.25).curve.len(), 1, "equal predictions are one group");
+    assert_eq!(calibration_for(|_| 0.25).curve.len(), 1, "equal predictions share one bin");
 }
 
 #[test]
-fn a_rare_class_that_is_understated_is_named() {
+fn warning_names_an_underpredicted_rare_class() {
     let class = |record| [0.05, 0.5].iter().filter(|edge| draw(record) >= **edge).count();
     let names = ["rare", "b", "c"];
     let data =

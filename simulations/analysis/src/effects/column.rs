@@ -55,8 +55,8 @@ pub(super) fn columns<'a>(model: &ModelSpec, spec: &'a DataSpec) -> Option<Vec<C
                 }
                 FeatureSpec::Category { values, .. } => (Kind::Category(values), values.len()),
             };
-            let (name, inputs, place) = (name.into_owned(), start..start + width, columns.len());
-            columns.push(Column { name, inputs, index: place, kind });
+            let (name, inputs, column_index) = (name.into_owned(), start..start + width, columns.len());
+            columns.push(Column { name, inputs, index: column_index, kind });
             start += width;
         }
     }
@@ -79,7 +79,8 @@ impl Column<'_> {
     }
 }
 
-/// Returns all distinct cells if there are few, and otherwise quantiles.
+/// Returns all distinct cells if there are few, and otherwise quantiles. A cell is a scaled value with the index of its
+/// row in the sample.
 fn grid_points(mut cells: Vec<(f32, usize)>) -> Vec<(f32, usize)> {
     let distinct = |mut cells: Vec<(f32, usize)>| {
         cells.dedup_by(|a, b| a.0 == b.0);
@@ -101,7 +102,8 @@ fn grid_points(mut cells: Vec<(f32, usize)>) -> Vec<(f32, usize)> {
     if found.len() > 2 { found } else { quantiles(&all) }
 }
 
-/// Returns the most frequent values, in descending order of frequency.
+/// Returns the most frequent values, in descending order of frequency, each with the index of the first sampled row
+/// that has it. A cell is a category's index in `values` with the index of its row in the sample.
 fn most_frequent(values: &[String], cells: &[(f32, usize)]) -> Vec<(Value, usize)> {
     let mut found: Vec<(usize, usize, &String)> = Vec::new();
     for (code, value) in values.iter().enumerate() {
@@ -151,10 +153,10 @@ mod tests {
             grid_points(cells).into_iter().map(|(cell, _)| cell).collect::<Vec<f32>>()
         };
         assert_eq!(grid(vec![3.0, 1.0, 3.0, 2.0]), [1.0, 2.0, 3.0]);
-        let many = grid((0..1000).map(|n| n as f32).collect());
-        assert_eq!((many.len(), many[0], many[19]), (MAX_POINTS, 25.0, 975.0));
-        let rare = grid((0..1000).map(|n| if n < 970 { 0.0 } else { n as f32 }).collect());
-        assert!(rare.len() > 10, "{rare:?}");
+        let uniform_grid = grid((0..1000).map(|n| n as f32).collect());
+        assert_eq!((uniform_grid.len(), uniform_grid[0], uniform_grid[19]), (MAX_POINTS, 25.0, 975.0));
+        let mostly_zero_grid = grid((0..1000).map(|n| if n < 970 { 0.0 } else { n as f32 }).collect());
+        assert!(mostly_zero_grid.len() > 10, "{mostly_zero_grid:?}");
     }
 
     #[test]

@@ -74,7 +74,8 @@ pub struct Importance {
 pub struct Curve {
     /// The column.
     pub column: String,
-    /// Points by ascending number, or by descending category frequency.
+    /// The points, in ascending order of value for a numeric column and in descending order of frequency for a
+    /// categorical one.
     pub points: Vec<Point>,
 }
 
@@ -99,7 +100,8 @@ pub enum Value {
 }
 
 /// Measures the feature effects of one model, or the average over several agencies' models. Returns `None` for text,
-/// images and unlabelled data, and for a model that is too large or not finite.
+/// images and unlabelled data, and for a model that is too large to analyse in a few seconds or whose loss is not
+/// finite.
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -144,7 +146,7 @@ fn measure_with(
         importances.push((column, loss_increase));
     }
     importances.sort_by(|(_, a), (_, b)| b.total_cmp(a));
-    let named_outputs = answers(spec, sample.labels());
+    let named_outputs = outputs_to_show(spec, sample.labels());
     let output_indices: Vec<usize> = named_outputs.iter().map(|(output, _)| *output).collect();
     let mut curves = Vec::new();
     for (column, _) in importances.iter().take(MAX_CURVES) {
@@ -185,7 +187,7 @@ fn affordable_rows(model: &ModelSpec, models: &[Vec<f32>], columns: usize) -> Op
 }
 
 /// Returns the index and name of each output to show.
-fn answers(spec: &DataSpec, labels: &[f32]) -> Vec<(usize, String)> {
+fn outputs_to_show(spec: &DataSpec, labels: &[f32]) -> Vec<(usize, String)> {
     let column = &spec.label.column;
     match &spec.label.values {
         LabelValues::Binary { .. } if spec.label.duration.is_some() => {

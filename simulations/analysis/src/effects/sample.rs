@@ -48,7 +48,7 @@ impl Sample {
         self.has_durations
     }
 
-    /// The mean loss of predictions, `[rows, outputs]`; NaN where it is not defined.
+    /// Returns the mean loss of `predictions`, which has shape `[rows, outputs]`, or NaN if the loss is undefined.
     pub(super) fn loss(&self, predictions: &[f32]) -> f64 {
         let loss = match (&self.scale, self.width(predictions)) {
             (Some(scale), _) => {
@@ -78,6 +78,7 @@ impl Sample {
         outputs.iter().map(|output| sum(output) / self.len() as f64).collect()
     }
 
+    /// Returns the number of outputs per row.
     fn width(&self, predictions: &[f32]) -> usize {
         (predictions.len() / self.len().max(1)).max(1)
     }

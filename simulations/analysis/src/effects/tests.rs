@@ -14,13 +14,14 @@ use tributary_training::{Batch, Rows, TrainerKind};
 
 use super::*;
 
-/// 1,000 rows of an hour, a column of noise, a city, and a label that follows from hour and city.
+/// Returns a CSV table of 1,000 rows with a noise column, a city, an hour and a label. `label` receives the hour and
+/// whether the city is `north`.
 fn table(label: impl Fn(f64, bool) -> f64) -> String {
     let mut text = "noise,city,hour,y\n".to_owned();
     for row in 0..1000_u32 {
         let (hour, noise, city) = (row * 7 % 24, row * 7919 % 997, row / 24 % 3);
         let y = label(f64::from(hour), city == 0);
-        // A cell in a hundred is missing.
+        // The hour is missing in one row of every hundred.
         let hour = if row % 100 == 99 { String::new() } else { hour.to_string() };
         let city = ["north", "east", "west"][city as usize];
         let _ = writeln!(text, "{noise},{city},{hour},{y}");
@@ -164,7 +165,7 @@ fn trained_trees(
 }
 
 #[test]
-fn the_shortcuts_for_trees_agree_with_predicting_from_inputs() {
+fn fast_paths_for_trees_agree_with_predicting_from_inputs() {
     let late = table(|hour, north| f64::from(u8::from(hour > if north { 9.0 } else { 15.0 })));
     let three_class_table = table(|hour, north| (hour / 9.0).floor() * f64::from(u8::from(!north)));
     let binary = "positive = \"1\", negative = \"0\"";

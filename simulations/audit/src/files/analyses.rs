@@ -1,7 +1,7 @@
 //! Plants extreme records in every round of each statistical analysis, and measures how far they move an agency's vector.
 //!
-//! Each analysis is compiled from its command line and run through the node's own code, from the bytes of a table to the
-//! noisy vector. Later rounds start from the sums that earlier ones have really published.
+//! Each analysis is compiled from its command line and run through the node's own code, from the bytes of a table to
+//! the noisy vector. Later rounds start from the actual noisy sums of the earlier rounds.
 
 use clap::Parser;
 use tributary_data::query::read_analysis_table;

@@ -1,8 +1,8 @@
 //! End-to-end sensitivity checks: how far one extra row in a file moves an agency's vector.
 //!
 //! Whole tables are read by the node's own code, in the format detected at registration. A row that affects the parsing
-//! of other rows, or exceeds its bound, therefore shows in the vector. The same check is applied to all rows of one
-//! person. This module must not depend on how a table is read or summed.
+//! of other rows, or contributes more than the sensitivity, therefore moves the vector too far. The same check is
+//! applied to all rows of one person. This module must not depend on how a table is read or summed.
 
 mod analyses;
 mod pipeline;
@@ -38,12 +38,13 @@ const MIN_PLANTED_SHIFT: f64 = 0.3;
 /// First seed stream of these checks. The audit's other checks use lower numbers.
 const FIRST_RNG_STREAM: u32 = 1000;
 
-/// Files on disk, as an agency has them.
+/// Temporary CSV files that take the place of an agency's table.
 struct Files {
     folder: TempDir,
     /// The mapping (the table's format and column settings) that dataset registration detected for the file without
     /// planted rows.
     mapping: String,
+    /// Number of files written so far, from which the next file is named.
     written: u32,
 }
 
@@ -79,6 +80,7 @@ pub fn add_planted(
 ) -> Result<(), SimulationError> {
     let mut files = Files::new()?;
     let base_file = files.write(&table::base_table())?;
+    // Paths of the tables with a planted row (index 0) and of those with a planted person (index 1).
     let mut planted = [Vec::new(), Vec::new()];
     for (persons, paths) in [false, true].into_iter().zip(&mut planted) {
         for bytes in table::neighbouring_tables(persons) {
@@ -151,23 +153,23 @@ pub fn add_planted(
 #[derive(Default)]
 struct PooledVariance {
     weighted_ratio_sum: f64,
-    freedom: f64,
+    degrees_of_freedom: f64,
 }
 
 impl PooledVariance {
-    fn add(&mut self, moments: &Moments, planned: f64) {
-        let (variance, freedom) = moments.variance();
-        if freedom > 0.0 {
-            self.weighted_ratio_sum += variance / (planned * planned) * freedom;
-            self.freedom += freedom;
+    fn add(&mut self, moments: &Moments, planned_sigma: f64) {
+        let (variance, degrees_of_freedom) = moments.variance();
+        if degrees_of_freedom > 0.0 {
+            self.weighted_ratio_sum += variance / (planned_sigma * planned_sigma) * degrees_of_freedom;
+            self.degrees_of_freedom += degrees_of_freedom;
         }
     }
 
     fn check(&self) -> Check {
-        let tolerance = normal_critical_value(SIGNIFICANCE_PER_CHECK) * (2.0 / self.freedom).sqrt();
+        let tolerance = normal_critical_value(SIGNIFICANCE_PER_CHECK) * (2.0 / self.degrees_of_freedom).sqrt();
         Check::within(
             "planted.noise",
-            (self.weighted_ratio_sum / self.freedom).sqrt(),
+            (self.weighted_ratio_sum / self.degrees_of_freedom).sqrt(),
             Some((1.0 - tolerance).max(0.0).sqrt()),
             // The extra 1 % allows for the small variance of rounding.
             Some((1.01 + tolerance).sqrt()),

@@ -34,7 +34,7 @@ pub trait FilePipeline {
     /// Returns the vector before masking, as signed integers.
     ///
     /// # Errors
-    /// If the pipeline refuses.
+    /// If the pipeline cannot read the file or compute the vector.
     fn file_vector(&mut self, call: &FileCall<'_>) -> Result<Vec<i64>, SimulationError>;
 }
 

@@ -2,13 +2,13 @@
 //!
 //! The planted rows include ordinary and malformed ones, as an agency's file may. This module is independent of jobs.
 
-/// Number of rows. Each person has four consecutive rows.
+/// Number of rows. Each person has four consecutive rows in the table without planted rows.
 const ROWS: usize = 240;
 
 /// Index of a row in the middle of the table whose `x` is missing.
 const MISSING_VALUE_ROW: usize = 125;
 
-/// Rows of a planted person, which exceed the per-person limit.
+/// Number of rows of a planted person, which exceeds the per-person limit.
 const PLANTED_PERSON_ROWS: usize = 7;
 
 const HEADER: &[u8] = b"who,sex,x,ward,y\n";

@@ -82,7 +82,7 @@ attribution = true
 pub struct Task {
     /// Name in the report.
     pub name: String,
-    /// Whether persons are protected, and not single rows.
+    /// Whether the privacy unit is the person rather than the row.
     pub protects_persons: bool,
     /// The plan of the release.
     pub operation: OperationPlan,

@@ -11,7 +11,7 @@ use tributary_value::number::format_thousands;
 use crate::detect::sentinels::count_of_rows;
 use crate::profile::columns::{Column, MAX_COUNTED_PERSONS, Value};
 
-/// Lower limit on the number of persons who must share a listed value. It applies to small tables.
+/// Lower limit on the number of persons who must share a listed value. This limit takes effect in small tables.
 const MIN_PERSONS: u64 = 3;
 
 /// Upper limit on that number of persons without differential privacy, where a model can learn from rarer values.
@@ -39,6 +39,7 @@ impl Threshold {
         Self { min_persons: (rows / 1000).clamp(MIN_PERSONS, max), counts_persons }
     }
 
+    /// Returns whether enough persons share `value` for the job to list it.
     pub fn admits(self, value: &Value) -> bool {
         value.persons >= self.min_persons
     }

@@ -18,13 +18,14 @@ use crate::options::Reading;
 use crate::plan::{Plan, reference};
 use crate::profile::columns::{Column, Value};
 
-/// Texts with at least this many words on average are sentences.
+/// A column's texts count as sentences if they have at least this many whitespace-separated parts on average.
 const SENTENCE_WORDS: usize = 4;
 
 /// Number of values inspected to distinguish dates and free text from other strings.
 const INSPECTED_VALUES: usize = 200;
 
-/// A column of texts is left out if its common values cover less than this share of its cells.
+/// A column of texts is left out if its common values (those that meet the `Threshold`) cover less than this share of
+/// its cells.
 const MIN_COVERAGE: f64 = 0.05;
 
 /// Numbers and sentences are read as a category only if the common values cover this share of the cells.
@@ -53,6 +54,7 @@ pub(crate) struct LeftOut {
     /// Whether the model may be worse without the column.
     pub is_warning: bool,
     pub remedy: Remedy,
+    /// Whether the column is left out because it reveals the target.
     pub is_leak: bool,
 }
 
@@ -135,7 +137,8 @@ pub(crate) fn feature(
     })
 }
 
-/// Leaves out columns that are empty or constant, or hold dates or free text.
+/// Leaves out columns that are empty or constant, or that contain dates, free text, or words among numbers with decimal
+/// commas.
 fn check_content(column: &Column, is_numeric: bool, threshold: Threshold) -> Result<(), LeftOut> {
     if column.present() == 0 {
         return Err(LeftOut::new("is empty", false));
@@ -265,7 +268,7 @@ fn check_leak(
     Ok(())
 }
 
-/// Points to `--person`, once for each column, unless the user has named a person column.
+/// Suggests `--person`, once for each column, unless the user has named a person column.
 fn suggest_person(column: &Column, threshold: Threshold, plan: &mut Plan<'_>) {
     let name = &column.name;
     let text = format!(

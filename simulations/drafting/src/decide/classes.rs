@@ -24,7 +24,7 @@ type Class<'a> = Vec<&'a Value>;
 /// The classes of `column`, and the class of each sampled row.
 ///
 /// # Errors
-/// If there are too few or too many classes, or the user does not answer a question.
+/// If there are too few or too many classes, or the user does not answer a prompt.
 pub(crate) fn target(
     column: &Column,
     request: Request<'_>,
@@ -122,7 +122,8 @@ fn merge_boolean_spellings<'a>(
     Some(vec![no, yes])
 }
 
-/// Leaves out the rows of classes that too few persons have: the name of such a class in the model would expose them.
+/// Leaves out the rows of classes that too few persons have: the name of such a class in the model would expose those
+/// persons.
 fn drop_rare_classes<'a>(
     column: &Column,
     classes: Vec<Class<'a>>,

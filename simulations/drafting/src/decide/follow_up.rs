@@ -22,7 +22,8 @@ pub(crate) enum FollowUp {
 }
 
 impl FollowUp {
-    /// Leaves out the rows in which `column` is not usable, and returns the numbers of the others.
+    /// Leaves out the rows in which `column` is not usable, and returns the column's numbers. With `keeps_sentinels`,
+    /// numbers that look like missing-value codes, such as 999, count as real values.
     ///
     /// # Errors
     /// If the column has no number above 0.

@@ -35,7 +35,7 @@ pub(crate) struct Request<'a> {
     pub kind: Option<Kind>,
     /// The value of `--positive` or `--event`.
     pub positive: Option<&'a str>,
-    /// Whether there is a duration column.
+    /// Whether the target is a time to an event, that is, `--duration` is given.
     pub is_event: bool,
     pub exposure: Option<&'a str>,
     /// Whether rare classes are kept.
@@ -141,7 +141,7 @@ fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kin
     let is_quantity =
         numeric_kind == Kind::Count || !column.numbers.all_integers || distinct > FEW_NUMBERS;
     let has_limit = column.words().any(|word| words::parse_limit(&word.text).is_some());
-    // A stray word, such as a row of units or a spreadsheet error, says nothing about the kind.
+    // A stray word, such as a row of units or a spreadsheet error, is no evidence for the kind of target.
     let has_words = has_limit || column.words().any(|word| threshold.admits(word));
     let ambiguity = if has_words && (is_quantity || (has_limit && distinct > FEW_NUMBERS / 2)) {
         format!("Column {name:?} has {} among its numbers.", words::quote_values(column.words()))
@@ -229,8 +229,9 @@ fn numeric_target(
     Ok((target, Outcomes { values, is_numeric: true }))
 }
 
-/// Prepares a numeric part of the label (target, duration or exposure): rows with a missing value, a word or a sentinel are
-/// left out, because no bound can make them harmless. `option` is the flag and value that change how words are read.
+/// Prepares a numeric part of the label (target, duration or exposure): rows with a missing value, a word or a sentinel
+/// are left out, because clamping them to a bound would still give a wrong label. `option` is the flag and value that
+/// change how words are read.
 pub(crate) fn usable_numbers(
     column: &mut Column,
     keeps_sentinels: bool,

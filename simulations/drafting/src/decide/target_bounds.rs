@@ -19,8 +19,9 @@ const MAX_NOISE_FLOOR_RATIO: f64 = 1.5;
 /// full range.
 const MIN_WIDTH: f64 = 8.0;
 
-/// Limits of the bias: the share of clamped rows, and the shift of the mean relative to the mean distance from the median.
+/// Maximum fraction of rows that the narrowed bounds may clamp.
 const MAX_CLAMPED_SHARE: f64 = 0.02;
+/// Maximum shift of the target's mean by clamping, as a fraction of the mean absolute deviation from the median.
 const MAX_MEAN_SHIFT: f64 = 0.1;
 
 /// Returns the narrowed lower and upper bounds and the fraction of rows outside them, or `None` if narrowing is
@@ -37,6 +38,7 @@ pub(crate) fn narrow_bounds(
     let noise_floor = (NOISE_FLOOR_COEFFICIENT / (epsilon * rows as f64)).sqrt();
     let max_width_in_deviations = (2.0 * MAX_NOISE_FLOOR_RATIO / noise_floor).max(MIN_WIDTH);
     let (mut half_width, mut bounds) = ((numbers.max - median).max(median - numbers.min), None);
+    // Start from the full range, and shrink it towards the median until it is narrow enough or the bias is too large.
     for step in 0..100 {
         let (low, high) =
             ((median - half_width).max(numbers.min), (median + half_width).min(numbers.max));

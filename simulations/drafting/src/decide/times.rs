@@ -11,7 +11,7 @@ use tributary_federation::tables::text_table::TextTable;
 /// Returns the durations of all rows with the positive label. The list is empty unless the target is binary.
 ///
 /// # Errors
-/// If the table cannot be read, or no such row has a number above 0.
+/// If the table cannot be read, or no row with the positive label has a duration above 0.
 pub(crate) fn read_event_times(
     file: &TableFile,
     (column, target): (&str, &Target),

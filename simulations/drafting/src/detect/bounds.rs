@@ -7,7 +7,7 @@ use tributary_job::spec::Transform;
 
 use super::sentinels::Measurements;
 
-/// A column is skewed if its largest value is this many times its mean.
+/// A column is skewed if its largest value is more than this many times its mean.
 const MIN_SKEW_RATIO: f64 = 20.0;
 
 /// Acceptable [`Bins::coarseness`]: that of 26 equally filled bins. A normally distributed column has about a quarter
@@ -50,6 +50,7 @@ pub(crate) fn scale(numbers: &Measurements, with_target: &[(f64, f64)]) -> Scale
     }
     let bins = Bins::new(&numbers.sorted);
     let full_range_scale = Scale::new((numbers.min, numbers.max), transforms[0], numbers);
+    // The best scale so far, and its cost.
     let mut best = (full_range_scale, bins.coarseness(full_range_scale));
     if best.1 <= MAX_COARSENESS {
         return full_range_scale;
@@ -99,8 +100,8 @@ fn ranges(numbers: &Measurements, with_target: &[(f64, f64)]) -> Vec<(f64, (f64,
     let (lows, highs) = (candidate_bounds(numbers.min, -1.0), candidate_bounds(numbers.max, 1.0));
     let mut ranges: Vec<(f64, (f64, f64))> = Vec::new();
     for (below, low) in &lows {
-        let above = highs.iter().filter(|(_, high)| low < high);
-        ranges.extend(above.map(|(above, high)| (below + above, (*low, *high))));
+        let highs_above_low = highs.iter().filter(|(_, high)| low < high);
+        ranges.extend(highs_above_low.map(|(above, high)| (below + above, (*low, *high))));
     }
     ranges.sort_by(|a, b| a.0.total_cmp(&b.0));
     ranges
@@ -122,7 +123,7 @@ pub(crate) struct Moments {
 }
 
 impl Moments {
-    /// Welford's update, which stays accurate for large means.
+    /// Computes the sums with Welford's algorithm, which stays accurate for large means.
     pub fn new(pairs: impl Iterator<Item = (f64, f64)>) -> Self {
         let (mut sums, mut count, mut mean_x, mut mean_y) = (Self::default(), 0.0, 0.0, 0.0);
         for (x, y) in pairs {
@@ -197,6 +198,7 @@ impl Bins {
     fn coarseness(&self, scale: Scale) -> f64 {
         let is_log = scale.transform == Transform::Log1p;
         let [low, high] = [scale.min, scale.max].map(|end| if is_log { end.ln_1p() } else { end });
+        // Convert the trees' bin edges from the range -1 to 1 to the column's units.
         let limits = edges().iter().map(|edge| {
             let limit = low + (edge + 1.0) / 2.0 * (high - low);
             if is_log { limit.exp_m1() } else { limit }

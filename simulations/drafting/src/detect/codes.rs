@@ -22,14 +22,14 @@ const MAX_ORDERED_SHARE: f64 = 0.5;
 /// appearance.
 const SMOOTH_FREQUENCIES: f64 = 1.7;
 
-/// Codes that are numbered by frequency have smooth frequencies, like counts. They are tested only if there are at
-/// least this many values.
+/// Codes that are numbered by frequency have smooth frequencies, like counts. A column with smooth frequencies is
+/// therefore still tested for being such codes if it has at least this many distinct values.
 const MIN_RANKED_VALUES: usize = 100;
 
 /// Codes such as diagnoses are typically at least this many units of their last digit apart.
 const MIN_CODE_SPACING: f64 = 20.0;
 
-/// Maximum number of classes tested. The most frequent are chosen.
+/// Maximum number of target classes against which a column is tested. The most frequent are chosen.
 const TESTED_CLASSES: usize = 3;
 
 /// Whether some values are written with leading zeros, as `007` or `02139`.
@@ -84,8 +84,9 @@ fn has_smooth_frequencies(sorted_pairs: &[(f64, f64)]) -> bool {
     difference(roots.len() / 2) > SMOOTH_FREQUENCIES * difference(1)
 }
 
-/// Whether the mean scores of neighbouring values differ more than by chance (von Neumann's successive differences), and a
-/// few ranges of values do not explain these differences.
+/// Whether the mean scores of neighbouring values differ more than by chance (von Neumann's successive differences),
+/// and a few ranges of values do not explain these differences. `sorted_pairs` are (column value, target) pairs, and
+/// `score` converts a target to the number that is averaged.
 fn varies_erratically(sorted_pairs: &[(f64, f64)], score: impl Fn(f64) -> f64) -> bool {
     // For each distinct value, collect the sum of its scores and its row count.
     let (mut groups, mut squares): (Vec<(f64, f64)>, f64) = (Vec::new(), 0.0);
@@ -120,7 +121,7 @@ fn varies_erratically(sorted_pairs: &[(f64, f64)], score: impl Fn(f64) -> f64) -
     is_significant && explained(&ranges(&groups, rows)) < MAX_ORDERED_SHARE * explained(&groups)
 }
 
-/// Merges neighbouring groups (sum and rows) into a few ranges with about equally many rows.
+/// Merges neighbouring groups (each a sum of scores and a row count) into a few ranges with about equally many rows.
 fn ranges(groups: &[(f64, f64)], rows: f64) -> Vec<(f64, f64)> {
     // Exclude the most frequent value when sizing the ranges. Otherwise a value that fills most rows, such as 0, would
     // leave all other values in a single range.
@@ -144,13 +145,13 @@ pub(crate) fn may_be_codes(column: &Column) -> bool {
     let numbers: Vec<(f64, u64)> =
         column.values().filter_map(|value| Some((value.number()?, value.rows))).collect();
     // Whether multiplying by `scale` makes every number an integer.
-    let has_decimals = |scale: &f64| {
+    let gives_integers = |scale: &f64| {
         numbers.iter().all(|(number, _)| (number * scale - (number * scale).round()).abs() < 1e-6)
     };
-    let Some(scale) = [1.0, 10.0, 100.0].into_iter().find(has_decimals) else { return false };
-    let mut steps: Vec<f64> = numbers.iter().map(|(number, _)| (number * scale).round()).collect();
-    steps.sort_unstable_by(f64::total_cmp);
-    let mut gaps: Vec<f64> = steps.windows(2).map(|pair| pair[1] - pair[0]).collect();
+    let Some(scale) = [1.0, 10.0, 100.0].into_iter().find(gives_integers) else { return false };
+    let mut scaled_values: Vec<f64> = numbers.iter().map(|(number, _)| (number * scale).round()).collect();
+    scaled_values.sort_unstable_by(f64::total_cmp);
+    let mut gaps: Vec<f64> = scaled_values.windows(2).map(|pair| pair[1] - pair[0]).collect();
     let is_round = 2 * gaps.iter().filter(|gap| *gap % 5.0 == 0.0).count() > gaps.len();
     gaps.sort_unstable_by(f64::total_cmp);
     let (Some(smallest), Some(median)) = (gaps.first(), gaps.get(gaps.len() / 2)) else {

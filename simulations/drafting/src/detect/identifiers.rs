@@ -1,6 +1,6 @@
 //! Detects columns that identify rows or persons.
 //!
-//! A name never suffices: the values must also be distributed like identifiers.
+//! A column's name alone never suffices: the values must also be distributed like identifiers.
 
 use tributary_job::draft::split_words;
 
@@ -56,7 +56,7 @@ const RECORD_WORDS: [&str; 12] = [
 /// Minimum number of non-missing cells. With fewer, distinct values are no evidence of an identifier.
 const MIN_CELLS: u64 = 21;
 
-/// Values count as unique up to this average number of rows, which allows for a few duplicated rows.
+/// Values count as unique up to this average number of rows per value, which allows for a few duplicated rows.
 const MAX_ROWS_PER_UNIQUE_VALUE: f64 = 1.05;
 
 /// Numbers that never repeat count as assigned identifiers if random draws would be expected to give this many ties.
@@ -68,7 +68,8 @@ const EXPECTED_TIES: f64 = 10.0;
 pub(crate) enum Identifier {
     /// The column identifies rows.
     OfRows,
-    /// The column's integers never repeat although measurements would, but nothing else marks it as an identifier.
+    /// The column's integers never repeat, and are either strictly increasing or so close together that measurements
+    /// would repeat, but nothing else marks it as an identifier.
     Possible,
     /// The column identifies persons who have several rows.
     OfPersons,
@@ -76,7 +77,7 @@ pub(crate) enum Identifier {
     OfGroups,
 }
 
-/// The kind of identifier that a column is, if any. `is_numeric` says whether it would be read as numbers.
+/// The kind of identifier that a column is, if any. `is_numeric` is true if the column would be read as numbers.
 pub(crate) fn identifier(column: &Column, is_numeric: bool) -> Option<Identifier> {
     let (name, numbers) = (Name::new(&column.name), &column.numbers);
     if column.present() < MIN_CELLS

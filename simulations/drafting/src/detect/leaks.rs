@@ -29,9 +29,10 @@ pub(crate) struct Outcomes {
 pub(crate) enum Leak {
     /// The column is the target in another form.
     Derived,
-    /// The column has many values, and the rows of each have the same target. This is typical of repeated persons.
+    /// The column has many values, and the rows of each have the same target. This is typical of an identifier of
+    /// persons who have several rows.
     ConstantPerValue,
-    /// The classes form separate clusters in the column, which a real measurement can do.
+    /// The classes form separate clusters in the column, which can also happen with a legitimate feature.
     Separates,
 }
 
@@ -88,7 +89,8 @@ fn uncommon_rows(numbers: Vec<f64>) -> usize {
     numbers.len() - sorted_runs(numbers).iter().map(|(_, rows)| *rows).max().unwrap_or(0)
 }
 
-/// Whether the group (first number) predicts the target (second) in nearly all rows. Groups of one row do not count.
+/// Whether the group (first number) predicts the target (second) in nearly all rows. A row that is alone in its group
+/// counts as mispredicted.
 fn predicts_target(mut pairs: Vec<(f64, f64)>) -> bool {
     sort_pairs(&mut pairs);
     let groups = pairs.chunk_by(|a, b| a.0 == b.0).filter(|group| group.len() > 1);
@@ -102,7 +104,8 @@ fn predicts_target(mut pairs: Vec<(f64, f64)>) -> bool {
     minority_rows >= MIN_ROWS && misclassified as f64 <= max_errors(minority_rows)
 }
 
-/// Whether thresholds on a number separate the classes, and how.
+/// Returns the kind of leak if thresholds on a column separate the classes. `pairs` are (column value, class index)
+/// pairs.
 fn separation(pairs: &[(f64, f64)], distinct_values: usize) -> Option<Leak> {
     // Each class's minimum, maximum and row count.
     let mut spans: Vec<(f64, f64, usize)> = Vec::new();
@@ -124,7 +127,8 @@ fn separation(pairs: &[(f64, f64)], distinct_values: usize) -> Option<Leak> {
     (gap > 0.0).then_some(if are_clusters { Leak::Separates } else { Leak::Derived })
 }
 
-/// Whether a numeric target is a linear function of the number, up to rounding, or a monotonic one such as its logarithm.
+/// Whether a numeric target is a linear function of a column, up to rounding, or a monotonic one such as its logarithm.
+/// `pairs` are (column value, target) pairs.
 fn is_function(mut pairs: Vec<(f64, f64)>) -> bool {
     let Moments { xx, yy, xy } = Moments::new(pairs.iter().copied());
     // A monotonic function is correlated with its argument, so a nearly uncorrelated column is ruled out without

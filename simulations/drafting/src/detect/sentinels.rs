@@ -17,27 +17,31 @@ const CODE_GAP: f64 = 3.0;
 const INTEGER_LIMITS: [f64; 6] =
     [32_767.0, 32_768.0, 65_535.0, 2_147_483_647.0, 2_147_483_648.0, 4_294_967_295.0];
 
-/// Thresholds for outliers that do not look like missing-value codes: the minimum ratio of an outlier's distance to the
-/// next value's (`gap`), and the maximum fraction of rows (`max_share`).
+/// Thresholds for outliers that do not look like missing-value codes: the minimum ratio of an outlier's distance from
+/// the bulk of the values to the next value's distance from it (`gap`), and the maximum fraction of rows that may be
+/// outliers (`max_share`).
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Strictness {
     gap: f64,
     max_share: f64,
 }
 
-/// A feature's outliers are only clamped, which costs little if they are real.
+/// The thresholds for features are lenient, because a feature's outliers are usually only clamped, which costs little
+/// if they are real.
 pub(crate) const FEATURE_STRICTNESS: Strictness = Strictness { gap: 10.0, max_share: 0.01 };
 
-/// A target's outliers are left out. Even for a Pareto tail with index 1, only one table in 100 has such a gap.
+/// The thresholds for targets are strict, because rows with an outlying target are left out. Even for a Pareto tail
+/// with index 1, only one table in 100 has such a gap.
 pub(crate) const TARGET_STRICTNESS: Strictness = Strictness { gap: 100.0, max_share: 0.001 };
 
 /// The numbers of a column, without its sentinels.
 #[derive(Debug, Clone)]
 pub(crate) struct Measurements {
-    /// The exact range of the remaining numbers.
+    /// The smallest number of the whole column that is not a sentinel.
     pub min: f64,
+    /// The largest number of the whole column that is not a sentinel.
     pub max: f64,
-    /// The remaining numbers of the sample, sorted.
+    /// The numbers of the sampled rows, without sentinels, in ascending order.
     pub sorted: Vec<f64>,
     /// The values below `min` and above `max`, with their row counts.
     pub sentinels: Vec<(f64, u64)>,
@@ -130,6 +134,7 @@ fn format_number(number: f64) -> String {
 }
 
 /// How many of the `extremes` lie beyond a gap. Distances are measured from `anchor`, a quartile on the opposite side.
+/// `extremes` are the column's lowest or highest values with their row counts, outermost first.
 fn beyond_gap(
     extremes: &[(f64, u64)],
     anchor: f64,

@@ -48,12 +48,13 @@ pub(crate) fn is_code(word: &str) -> bool {
         && parse_limit(word).is_none()
 }
 
-/// The number of distinct numbers that were counted.
+/// Returns how many distinct numeric values the column's profile records.
 pub(crate) fn distinct_numbers(column: &Column) -> usize {
     column.values().filter_map(Value::number).count()
 }
 
-/// Whether a column with numbers and words is better read as numbers than as a category.
+/// Whether a column with numbers and words is better read as numbers than as a category. A word is common if at least
+/// `min_persons` persons have it.
 pub(crate) fn is_mostly_numeric(column: &Column, min_persons: u64) -> bool {
     let words: Vec<&Value> =
         column.words().filter(|word| parse_limit(&word.text).is_none()).collect();
@@ -87,7 +88,7 @@ pub(crate) fn word_among_decimal_commas(column: &Column) -> Option<&Value> {
         .filter(|_| commas > FEW_NUMBERS && 2 * commas > column.words().count())
 }
 
-/// The first few of some values in quotes, for a message.
+/// Formats the first `SHOWN_WORDS` values in quotes for a message, followed by the number of remaining values.
 pub(crate) fn quote_values<'a>(values: impl IntoIterator<Item = &'a Value>) -> String {
     let mut values = values.into_iter();
     let quoted = |value: &Value| format!("{:?}", value.text.chars().take(40).collect::<String>());
@@ -103,7 +104,7 @@ pub(crate) fn quote_values<'a>(values: impl IntoIterator<Item = &'a Value>) -> S
 pub(crate) struct Cleaning {
     /// Texts that mean that a cell is missing.
     pub missing: Vec<String>,
-    /// Texts that stand for numbers.
+    /// Limits such as `89+`, each with the number that it is read as.
     limits: Vec<(String, f64)>,
 }
 

@@ -1,4 +1,5 @@
-//! A profile of each column of a table: its numbers, its values with their rows and persons, and a sample of its cells.
+//! A profile of each column of a table: statistics of its numbers, its distinct values with their row and person
+//! counts, and a sample of its cells.
 //!
 //! The table is read once, and the memory does not grow with the number of rows. No decisions are made here.
 
@@ -35,7 +36,7 @@ pub(crate) const MAX_COUNTED_PERSONS: u64 = 10;
 /// The code of an empty cell.
 const EMPTY: u32 = u32::MAX;
 
-/// The code of a cell whose value was not counted.
+/// The code of a cell whose value was not counted, because the column had reached its limit on distinct values.
 const UNCOUNTED: u32 = u32::MAX - 1;
 
 /// The kind of a value.
@@ -71,7 +72,7 @@ pub(crate) struct SampledCell {
     pub number: f64,
 }
 
-/// One column.
+/// The profile of one column.
 #[derive(Debug)]
 pub(crate) struct Column {
     pub name: String,
@@ -202,12 +203,12 @@ impl Column {
         scratch: &mut Vec<u8>,
     ) -> SampledCell {
         let number = row.number(column_index);
-        // Format a number as text only on its first occurrence in the column. Formatting a Parquet float for every
-        // cell would be slow.
-        let is_word =
+        // The cells `yes` and `no` parse as numbers, but count as words here. A number is formatted as text only on its
+        // first occurrence in the column. Formatting a Parquet float for every cell would be slow.
+        let is_yes_or_no =
             |text: &[u8]| text.eq_ignore_ascii_case(b"yes") || text.eq_ignore_ascii_case(b"no");
         let (code, number) = match number {
-            Number::Finite(number) if !is_word(row.untrimmed_text(column_index).trim_ascii()) => {
+            Number::Finite(number) if !is_yes_or_no(row.untrimmed_text(column_index).trim_ascii()) => {
                 self.numbers.add(number, 1);
                 (self.number_code(number, || row.cell(column_index).text(scratch).to_vec()), number)
             }
@@ -263,6 +264,7 @@ impl Column {
         }
         let text = String::from_utf8_lossy(bytes).into_owned();
         // Whether a missing-value marker is a real value depends on its spelling, so spellings are counted separately.
+        // The newline prefix keeps a marker's key distinct from the keys of words.
         let key = if content == Content::MissingMarker {
             format!("\n{text}")
         } else {

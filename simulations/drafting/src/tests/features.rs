@@ -15,6 +15,7 @@ fn table_with_feature(rows: usize, mut cell: impl FnMut(usize, &mut Random) -> S
 
 #[test]
 fn sentinels_at_either_end_do_not_stretch_the_bounds() {
+    // Each sentinel (a placeholder number for "unknown") occurs once in every `period` rows.
     for (sentinels, period) in [
         (&["999999999"][..], 3000),
         (&["-99999"], 50),
@@ -44,7 +45,8 @@ fn sentinels_at_either_end_do_not_stretch_the_bounds() {
 }
 
 #[test]
-fn real_distributions_keep_their_range_unless_it_hides_most_rows() {
+fn bounds_cover_the_full_range_unless_most_rows_would_share_a_few_bins() {
+    // Returns the feature's (minimum, maximum, transform), and whether a decision reports that values are clamped.
     let scale = |cell: fn(&mut Random) -> f64| {
         let drafted =
             run_new(&table_with_feature(4000, |_, random| format!("{:.3}", cell(random))), "");
@@ -148,7 +150,8 @@ fn unordered_numeric_codes_are_read_as_a_category() {
     let drafted = run_new(&text, "");
     assert_eq!((drafted.values("department").len(), drafted.values("zip").len()), (200, 31));
     assert_eq!(drafted.scale("age").1, 89.0);
-    // Each customer has several rows with the same balance and the same outcome, but most balances are small.
+    // Each customer has several rows with the same balance and the same outcome, as with a code. The balance must still
+    // be read as a number, because the frequencies of its values vary smoothly.
     let mut customer = (0.0, 0);
     let balances = table("balance,z,y", 9000, |row, random| {
         if row % 3 == 0 {
@@ -186,12 +189,12 @@ fn identifiers_are_distinguished_from_unique_measurements() {
 }
 
 #[test]
-fn repeated_persons_point_to_the_person_option() {
-    for (name, is_constant) in [("patient_id", true), ("SubjectNo", false), ("who", true)] {
+fn repeated_person_identifier_suggests_the_person_option() {
+    for (name, has_one_label_per_person) in [("patient_id", true), ("SubjectNo", false), ("who", true)] {
         let text = table(&format!("{name},weight,y"), 2400, |row, random| {
             let person = row / 8;
             let label =
-                if is_constant { person * person * 7919 % 101 % 2 } else { random.flip(0.5) };
+                if has_one_label_per_person { person * person * 7919 % 101 % 2 } else { random.flip(0.5) };
             format!("{person},{}.5,{label}", 2000 + person * 37 % 1009)
         });
         let drafted = run_new(&text, "");

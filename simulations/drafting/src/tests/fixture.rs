@@ -16,7 +16,7 @@ struct CommandLine {
     options: Options,
 }
 
-/// Seeded random cells.
+/// A seeded random number generator for the values of test tables.
 pub struct Random(ChaCha20Rng);
 
 impl Random {
@@ -40,7 +40,7 @@ impl Random {
     }
 }
 
-/// A CSV table whose rows `row` makes from their index.
+/// Returns a CSV table with `rows` rows. The closure `row` generates each row from its index.
 pub fn table(
     header: &str,
     rows: usize,
@@ -138,7 +138,7 @@ impl Drafted {
             decision.topic == topic && decision.column.as_deref() == Some(column)
         };
         let found = self.decisions.iter().find(matches_topic);
-        found.unwrap_or_else(|| panic!("no {topic:?} of {column}: {}", self.printed))
+        found.unwrap_or_else(|| panic!("no {topic:?} decision about column {column}: {}", self.printed))
     }
 
     pub fn option(&self, topic: Topic, column: &str) -> &str {

@@ -18,7 +18,7 @@ fn write(options: &Options) -> Result<DraftOutput, SimulationError> {
     super::write(options, &mut |_| None)
 }
 
-/// Patients of four wards, as a spreadsheet with decimal commas saves them.
+/// Returns a CSV table of patients in four wards, with semicolons and decimal commas as in a spreadsheet export.
 fn patients() -> String {
     let mut text =
         "Nr;name;ward;age;weight;cost;seen;mood;machine_id;unit;came back;return code;remark\n"
@@ -69,6 +69,8 @@ fn options(table: &Path, target: &str) -> Options {
     }
 }
 
+/// Saves `text` under the file name `table` and drafts a job from it, with the options adjusted by `change`. Returns
+/// the job, the concatenated text of the job and scenario files, and the temporary directory.
 fn draft_job(
     table: &str,
     text: &str,
@@ -123,7 +125,7 @@ fn every_column_is_read_or_left_out_with_a_reason() {
         let line = text.lines().find(|line| line.starts_with(&format!("#   {column}: ")));
         assert!(line.is_some_and(|line| line.contains(reason)), "{column}: {text}");
     }
-    // A second run refuses the folder, whose files the user may have edited.
+    // A second run refuses to overwrite the files, because the user may have edited them.
     let mut rerun_options = options(&dir.path().join("Patients 2020.csv"), "came back");
     assert!(write(&rerun_options).unwrap_err().to_string().contains("--replace"));
     rerun_options.replace = true;
@@ -242,7 +244,7 @@ fn category_values_keep_their_original_spelling() {
         column: column.into(),
         values: values.iter().map(|value| (*value).to_owned()).collect(),
     };
-    // The true and false values that data frames write are read as numbers too.
+    // `True` and `False`, as data frames write them, are read as the numbers 1 and 0.
     let young = FeatureSpec::numeric("young", 0.0, 1.0, Transform::Identity);
     let expected = [
         category("belt", &["No", "Yes"]),
