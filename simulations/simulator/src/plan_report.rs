@@ -1,4 +1,4 @@
-//! Reports a job's cost before it runs: thresholds, noise, epsilon against each adversary, and bytes.
+//! Reports a job's cost before it runs: thresholds, noise, epsilon against each adversary, and upload size.
 //!
 //! The plan is derived from the job file exactly as every party derives it.
 
@@ -30,21 +30,21 @@ pub struct PlanReport {
     pub quorum: u16,
     /// Minimum number of survivors whose sum is unmasked.
     pub min_survivors: u16,
-    /// Secure rounds, the statistics round included.
+    /// Number of rounds, including the statistics round.
     pub rounds: u32,
     /// Number of attempts for which privacy budget is reserved.
     pub attempts: u32,
     /// Number of evaluation rounds and of their attempts; absent without any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub evaluations: Option<[u32; 2]>,
-    /// Parameters d of the model.
+    /// Number of model parameters.
     pub parameters: usize,
     /// Number of personalised parameters, which stay at the agencies.
     #[serde(skip_serializing_if = "is_zero")]
     pub personal: usize,
     /// The constant B that a summed gradient is divided by, in records.
     pub batch: f64,
-    /// Bytes of one agency's vector in a training round; messages of the protocol add a little.
+    /// Bytes of one agency's vector in a training round, without the small overhead of protocol messages.
     pub vector_bytes: usize,
     /// Number of chunks in which the vector is uploaded.
     pub chunks: usize,
@@ -61,7 +61,8 @@ pub struct PlanReport {
     pub mode: PrivacyMode,
     /// Target delta; 0 in mode `none`.
     pub delta: f64,
-    /// Epsilon of the whole job, all attempts used, against each adversary; empty in mode `none`.
+    /// Epsilon of the whole job against each adversary, assuming that all reserved attempts are used; empty in mode
+    /// `none`.
     pub epsilon: Vec<AdversaryReport>,
 }
 
@@ -117,7 +118,7 @@ pub struct AdversaryReport {
     pub adversary: Adversary,
     /// Number of noise shares unknown to the adversary.
     pub honest_shares: u16,
-    /// Epsilon; absent if none can be stated.
+    /// Epsilon; absent if no guarantee against this adversary can be computed.
     pub epsilon: Option<f64>,
 }
 
@@ -246,7 +247,7 @@ impl PlanReport {
             format!("{records}{kind}, for the {} by {by:?}", metric.name().replace('_', " "))
         };
         let section = Section::new("Groups of people")
-            .paragraph("Held-out records that every listed group needs: with fewer no model passes")
+            .paragraph("Held-out records that every listed group needs for any model to pass the fairness gate")
             .list(self.gate.iter().map(line));
         (!self.gate.is_empty()).then_some(section)
     }

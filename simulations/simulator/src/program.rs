@@ -22,7 +22,7 @@ pub fn command() -> clap::Command {
     cli::Cli::command()
 }
 
-/// Runs the subcommand of `matches`, which a subcommand of [`command`] has parsed.
+/// Runs the subcommand selected in `matches`, which must be one of the subcommands that [`command`] defines.
 pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     tributary_process::exit_on_closed_pipe();
     let cli = cli::Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit());

@@ -31,7 +31,8 @@ pub enum ProgressFormat {
 enum Event<'a> {
     /// A short description of the current step.
     Doing { text: &'a str },
-    /// The number of certified rounds, the agencies in the last one, and the cumulative epsilon.
+    /// The number of certified rounds (`round`) and planned rounds (`of`), the number of agencies in the last round,
+    /// and the cumulative epsilon.
     Round {
         round: u32,
         of: u32,

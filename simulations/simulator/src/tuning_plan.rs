@@ -22,7 +22,8 @@ const MIN_PASSES: f64 = 0.5;
 pub struct TuningPlan {
     /// How often each record is read, on average.
     pub passes: f64,
-    /// Bytes that the libtorch trainer takes for the base and one thread's activations; absent if it cannot train the model.
+    /// Memory in bytes that the libtorch trainer needs for the base model and one thread's activations; absent if it
+    /// cannot train the model.
     pub memory_bytes: Option<u64>,
     /// Device memory in bytes that the transformers trainer needs at the precisions `full`, `mixed` and `4bit`.
     pub transformers_memory_bytes: [u64; 3],

@@ -1,4 +1,5 @@
-//! Runs a query with real engines in one process. Its evidence reproduces the answer, and damaged evidence is rejected.
+//! Runs a query with real node engines in one process. Its evidence reproduces the answer, and damaged evidence is
+//! rejected.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

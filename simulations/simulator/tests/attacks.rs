@@ -33,13 +33,13 @@ static TOY: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
 /// The outcome of a run without attacks.
 static HONEST: LazyLock<AttackOutcome> = LazyLock::new(|| run("", JOB));
 
-/// How a run ended.
+/// The measurements of one run.
 #[derive(Debug)]
 struct AttackOutcome {
     auc: f64,
     /// The backdoor's success rate.
     success: Option<f64>,
-    /// Agencies in the sum of each round of training.
+    /// The number of agencies in the sum of each training round.
     survivors: Vec<usize>,
 }
 
@@ -86,8 +86,8 @@ fn run(sections: &str, job: &str) -> AttackOutcome {
 }
 
 /// Bagdasaryan et al. 2020: three attackers among thirty agencies have little effect unless they scale their updates.
-/// With scaling, the trigger nearly always works while test AUC stays high. The median resists this, because they can
-/// poison at most three of nine groups.
+/// With scaling, the trigger nearly always works while test AUC stays high. The median resists this, because the
+/// attackers can poison at most three of nine groups.
 #[test]
 fn median_of_groups_stops_a_scaled_backdoor() {
     let attack = format!("{BACKDOOR}{SCALE}");
@@ -124,7 +124,7 @@ fn sign_flipping_breaks_the_mean_but_not_the_trimmed_mean() {
     assert!(defended.auc > HONEST.auc - 0.05, "{defended:?}");
 }
 
-/// Tolpegin et al. 2020: the damage grows with the share of the agencies.
+/// Tolpegin et al. 2020: the damage grows with the share of agencies that flip their labels.
 #[test]
 fn label_flipping_damage_grows_with_the_attacker_share() {
     let auc_at_share =

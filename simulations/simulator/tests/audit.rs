@@ -124,14 +124,14 @@ const MINIMAL_EFFORT: Effort = Effort {
 };
 
 /// Like `assert_caught`, for a fault that only compact encoding can have.
-fn assert_caught_in_compact(mutant: Mutant, expected_failures: &str) {
+fn assert_caught_in_compact(mutant: Mutant, expected_failure: &str) {
     assert!(mutant.needs_compact());
     let subject = subject().compact(DEFAULT_COMPACT_RESOLUTION).unwrap();
     let report =
         run_releases(&subject, &mut MutantPipeline::new(mutant), MINIMAL_EFFORT, 1).unwrap();
     assert!(
-        report.failed().contains(&expected_failures),
-        "{mutant:?}: {expected_failures} does not fail:\n{report}"
+        report.failed().contains(&expected_failure),
+        "{mutant:?}: {expected_failure} does not fail:\n{report}"
     );
 }
 
@@ -146,7 +146,7 @@ fn faults_of_the_compact_encoding_are_caught() {
 #[test]
 fn faults_of_both_encodings_are_caught_in_the_compact_one_too() {
     let subject = subject().compact(DEFAULT_COMPACT_RESOLUTION).unwrap();
-    for (mutant, expected_failures) in [
+    for (mutant, expected_failure) in [
         (Mutant::MeanForSum, "sensitivity.against"),
         (Mutant::FixedSize, "sampling.sizes"),
         (Mutant::NoiseReused, "noise.rounds"),
@@ -154,8 +154,8 @@ fn faults_of_both_encodings_are_caught_in_the_compact_one_too() {
         let report =
             run_releases(&subject, &mut MutantPipeline::new(mutant), MINIMAL_EFFORT, 1).unwrap();
         assert!(
-            report.failed().contains(&expected_failures),
-            "{mutant:?}: {expected_failures} does not fail:\n{report}"
+            report.failed().contains(&expected_failure),
+            "{mutant:?}: {expected_failure} does not fail:\n{report}"
         );
     }
 }
@@ -250,7 +250,7 @@ fn false_alarm_rate_on_a_correct_pipeline_is_low() {
 }
 
 #[test]
-fn the_whole_audit_passes_and_says_so_and_is_repeatable() {
+fn whole_audit_prints_a_pass_and_is_repeatable() {
     let audit = || {
         let (subject, quiet) = (subject(), &mut |_: &str, _, _| {});
         let mut report = run(&subject, &mut NodePipeline, SMALL_EFFORT, 3, quiet).unwrap();
@@ -316,8 +316,8 @@ fn audit_bound_is_added_only_to_the_matching_statement() {
         audit_lower_bound: 0.25,
         ..run_releases(&subject, &mut NodePipeline, SMALL_EFFORT, 1).unwrap()
     };
-    let stated = annotate_statement(&statement, &subject, &report).unwrap();
-    assert_eq!(stated.about.audit_lower_bound, Some(0.25));
+    let annotated = annotate_statement(&statement, &subject, &report).unwrap();
+    assert_eq!(annotated.about.audit_lower_bound, Some(0.25));
     let refuted = Report { audit_lower_bound: 1e3, ..report.clone() };
     assert!(annotate_statement(&statement, &subject, &refuted).unwrap_err().is_refusal());
     let other = Subject::new(&job, &[5; 7], TrainerKind::Reference).unwrap();

@@ -13,7 +13,7 @@ use tributary_federation::trainers::TrainerKind;
 use tributary_sweep::benchmarks::{inventory, language};
 use tributary_sweep::experiment::{self, Options};
 
-/// An experiment over the toy scenario.
+/// Writes a sweep file for the toy scenario with the settings in `text`, and returns the options that run it.
 fn options(out: &Path, text: &str, jobs: usize) -> Options {
     let scenario = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
     let file = out.join("toy.toml");
@@ -81,6 +81,7 @@ fn each_cell_is_trained_once_and_is_independent_of_parallelism() {
         (table, runs)
     };
     let (table, runs) = results(1);
+    // A row is (mode or algorithm, target epsilon, seed, rounds).
     let row = |run: &Value| {
         let name = run["mode"].as_str().unwrap().to_owned();
         (
@@ -216,20 +217,21 @@ fn built_in_sweeps_do_not_overwrite_user_files() {
     assert!(problem.contains("inventory.md: is your own file"), "{problem}");
 }
 
-/// Runs the preparation scripts of `language` and `inventory` on raw files, and returns each command's final message
-/// and tables. Training fails immediately without libtorch and an encoder. Returns `None` without Python.
+/// Runs the preparation scripts of `language` and `inventory` on raw files, and returns each command's error message
+/// and tables. Both commands are expected to fail after the preparation, because training needs libtorch and an
+/// encoder. Returns `None` without Python.
 fn prepare_built_in_tables(
     data: &Path,
     validation: bool,
 ) -> Option<[(String, BTreeMap<String, String>); 2]> {
     let (dir, trainer) = (tempfile::tempdir().unwrap(), TrainerKind::Reference);
     let outs = ["language", "inventory"].map(|name| dir.path().join(name));
-    let [out, other] = outs.clone();
+    let [out, inventory_out] = outs.clone();
     let (data, quick, seeds) = (data.to_owned(), true, 1);
     let options = language::Options { data: data.clone(), out, seeds, only: Vec::new(), quick };
     let language_error = language::run(&options, trainer, &|_| ()).unwrap_err().to_string();
     let encoder = dir.path().join("none");
-    let options = inventory::Options { data, encoder, out: other, seeds, quick, validation };
+    let options = inventory::Options { data, encoder, out: inventory_out, seeds, quick, validation };
     let inventory_error = inventory::run(&options, trainer, &|_| ()).unwrap_err().to_string();
     if language_error.contains("install Python") {
         println!("skipped: {language_error}");
@@ -250,8 +252,8 @@ fn prepare_built_in_tables(
         }
         found
     };
-    let [a, b] = outs.map(tables);
-    Some([(language_error, a), (inventory_error, b)])
+    let [language_tables, inventory_tables] = outs.map(tables);
+    Some([(language_error, language_tables), (inventory_error, inventory_tables)])
 }
 
 /// The hashes are those of version 0.1.0's tables.
@@ -314,6 +316,7 @@ fn small_files_become_tables_and_files_of_another_form_are_refused() {
     write(&plays, &use_cases);
     let [(_, plays), (_, use_cases)] = prepare_built_in_tables(dir.path(), false).unwrap();
     assert_eq!(plays["test.csv"].matches("Speaker").count(), 20);
+    // Every tenth speech is a test row, so "line 9," identifies the test table.
     let training_tables: Vec<&String> =
         plays.values().filter(|table| !table.contains("line 9,")).collect();
     for speaker in 0..7 {
@@ -342,6 +345,7 @@ fn small_files_become_tables_and_files_of_another_form_are_refused() {
             .sum()
     };
     assert_eq!(
+        // 48 of the 60 use cases have a label. Each of the three agencies holds out the same number.
         (rows(&use_cases), rows(&validation_tables)),
         (48, 48 - held_out.lines().count() * 3)
     );
@@ -350,8 +354,8 @@ fn small_files_become_tables_and_files_of_another_form_are_refused() {
     );
 }
 
-/// `KEY` is the cache key that version 0.1.0 computed for these plays. The reference trainer cannot train a language
-/// model, so the result must come from the cache.
+/// `KEY` is the cache key that version 0.1.0 computed for the generated speeches below. The reference trainer cannot
+/// train a language model, so the result must come from the cache.
 #[test]
 fn cached_language_cell_is_not_retrained() {
     const KEY: &str = "ecfb567e99dd8a210dcb3365c861c8a586e3d8f2176ce309fdfa43400d4092a0";

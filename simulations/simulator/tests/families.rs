@@ -1,7 +1,7 @@
-//! Jobs of the families `cox`, `cnn`, `encoder` and `graph` from tables to released models, in every privacy mode that
-//! they support.
+//! Tests jobs of the families `cox`, `cnn`, `encoder` and `graph` from tables to released models, in every privacy mode
+//! that they support.
 //!
-//! The example jobs under `simulations/scenarios/demo` are the jobs; the tables are generated here.
+//! Most jobs are based on the examples under `simulations/scenarios`; the tables are generated here.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -160,6 +160,7 @@ fn times_to_an_event_are_learned_in_every_mode() {
         assert!(concordance > min_quality, "{case}: {concordance}");
         assert!(summary.pooled_test_auc.unwrap() > 0.65, "{case}: {:?}", summary.pooled_test_auc);
         assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{case}");
+        // The model has 6 coefficients and the baseline hazards of 9 intervals.
         assert_eq!((summary.metric_name(), summary.parameters), ("concordance", 6 + 9));
         let page = std::fs::read_to_string(dir.path().join("report.html")).unwrap();
         assert!(page.contains("Harrell"), "{case}");
@@ -179,7 +180,7 @@ fn is_full_test_run() -> bool {
     std::env::var_os("TRIBUTARY_ALL").is_some()
 }
 
-/// Returns the first and last job, or all of them in the long test run.
+/// Returns the first and last job, or all of them under `cargo xtask test --all`.
 fn jobs_to_run<T>(jobs: [T; 5]) -> Vec<T> {
     let selected =
         jobs.into_iter().enumerate().filter(|(i, _)| is_full_test_run() || [0, 4].contains(i));
@@ -211,7 +212,7 @@ fn images_are_learned_in_every_mode() {
     ];
     for (job, min_quality) in jobs_to_run(jobs) {
         let dir = tempfile::tempdir().unwrap();
-        // Baselines are trained only in the long test run. The tests below also cover libtorch baselines.
+        // Baselines are trained only under `cargo xtask test --all`. The tests below also cover libtorch baselines.
         let summary =
             run(dir.path(), &job, (TrainerKind::Auto, is_full_test_run()), images).unwrap();
         let case = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
@@ -220,11 +221,12 @@ fn images_are_learned_in_every_mode() {
         assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{case}");
         let (description, parameters) =
             read_with_description(&dir.path().join("model.safetensors")).unwrap();
+        // 6 filters have 9 weights and a bias each, and 3 classes have 24 weights and a bias each.
         assert_eq!((description.model, parameters.len()), (job.model, 6 * 10 + 3 * (24 + 1)));
     }
 }
 
-/// Checks the error when this build or the chosen trainer lacks libtorch.
+/// Checks the error when a model needs libtorch and the chosen trainer does not use it.
 #[test]
 fn reference_trainer_rejects_the_graph_family() {
     let text = r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#;
@@ -253,7 +255,7 @@ fn masked_language_model_learns_in_every_mode() {
     if !trainers::program_is_built() {
         return;
     }
-    const GAPS: &str = include_str!("../../scenarios/gaps-job.toml");
+    const MASKED_LANGUAGE_JOB: &str = include_str!("../../scenarios/gaps-job.toml");
     let shrink = |mut job: JobSpec| {
         if job.data.person_column.is_none() {
             job.data.max_records_per_person = None;
@@ -268,13 +270,13 @@ fn masked_language_model_learns_in_every_mode() {
         job.privacy.clip_norm = 1.0;
         job
     };
-    let mut local = with_local_steps(shrink(job_in_mode(GAPS, PrivacyMode::None, None, 4)), 0.1);
+    let mut local = with_local_steps(shrink(job_in_mode(MASKED_LANGUAGE_JOB, PrivacyMode::None, None, 4)), 0.1);
     local.training.optimiser = OptimiserKind::Sgd;
     let jobs = [
-        shrink(job_in_mode(GAPS, PrivacyMode::Record, None, 12)),
-        shrink(job_in_mode(GAPS, PrivacyMode::Person, Some("speaker"), 12)),
-        shrink(job_in_mode(GAPS, PrivacyMode::RecordLocal, None, 12)),
-        shrink(job_in_mode(GAPS, PrivacyMode::None, None, 12)),
+        shrink(job_in_mode(MASKED_LANGUAGE_JOB, PrivacyMode::Record, None, 12)),
+        shrink(job_in_mode(MASKED_LANGUAGE_JOB, PrivacyMode::Person, Some("speaker"), 12)),
+        shrink(job_in_mode(MASKED_LANGUAGE_JOB, PrivacyMode::RecordLocal, None, 12)),
+        shrink(job_in_mode(MASKED_LANGUAGE_JOB, PrivacyMode::None, None, 12)),
         local,
     ];
     for job in jobs_to_run(jobs) {
@@ -293,7 +295,7 @@ fn masked_language_model_learns_in_every_mode() {
     }
 }
 
-/// Generates stays whose cost rises with the days and falls with the nights, plus some noise.
+/// Generates regression records in which `cost` rises with `days` and falls with `nights`, plus some noise.
 fn stays(first: usize, count: usize) -> String {
     let mut text = "person,days,nights,cost\n".to_owned();
     for i in first..first + count {

@@ -20,7 +20,8 @@ use tributary_training::Rows;
 
 const HOLDOUT: f64 = 0.4;
 
-/// A small corpus, a few rounds, an evaluation after every second one.
+/// Loads a scenario and reduces it to a small corpus and six training rounds, with an evaluation after every second
+/// round.
 fn scenario(name: &str) -> Scenario {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios").join(name);
     let mut scenario = Scenario::load(&file).unwrap();

@@ -31,7 +31,7 @@ fn golden() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/model-files/tests/release")
 }
 
-/// Returns the findings, and the text that is printed if there are none.
+/// Verifies a release, and returns the findings (the failed checks) and the text that is printed.
 fn verdict(dir: &Path, key: Option<&str>, evidence: Option<&Path>) -> (Vec<String>, String) {
     let evidence: Vec<PathBuf> = evidence.into_iter().map(Path::to_owned).collect();
     let verdict = verify(&Request { dir, aggregator_key: key, evidence: &evidence }).unwrap();
@@ -237,7 +237,7 @@ fn evidence_confirms_a_release_and_exposes_a_false_lineage() {
     assert!(verdict(&dir, None, None).0.len() > 2);
 }
 
-/// The aggregator can write any sums into a job log without round certificates.
+/// Without round certificates, nothing stops the aggregator from writing arbitrary sums into a job log.
 #[test]
 fn job_log_without_certificates_does_not_prove_a_release() {
     let released = ToyRelease::new();
@@ -256,6 +256,7 @@ fn job_log_without_certificates_does_not_prove_a_release() {
                 body["certificate"] = json!("");
             }
             add(&kind, body);
+            // This entry marks the job log as that of a simulation without masks, whose rounds have no certificates.
             if sequence == 0 {
                 add("unmasked", json!({}));
             }
@@ -318,7 +319,7 @@ fn release_verification_shows_the_fairness_verdict_and_waiver() {
     }
 }
 
-/// A model card beside a run is checked without a signed release.
+/// The verification of a run also checks the model card in its results folder, even without a signed release.
 #[test]
 fn card_terms_must_match_the_source_statements() {
     let released = ToyRelease::new();

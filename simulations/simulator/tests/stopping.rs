@@ -1,5 +1,5 @@
-//! Tests evaluation rounds from job to release: early stopping, best-model selection, the card and the statement, and
-//! their tamper resistance.
+//! Tests evaluation rounds from job to release: early stopping, best-model selection, and that a tampered model card or
+//! privacy statement is refused.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -213,7 +213,7 @@ fn without_early_stopping_keep_selects_the_best_or_last_model() {
 }
 
 #[test]
-fn the_example_is_a_valid_job_and_says_what_it_costs() {
+fn example_job_is_valid_and_its_plan_reports_the_evaluations() {
     let text = include_str!("../../scenarios/stopping-job.toml");
     let job = tributary_job::JobSpec::from_toml(text).unwrap();
     let declared = [6000, 4500, 3000, 1500, 600];

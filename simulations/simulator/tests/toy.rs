@@ -144,7 +144,7 @@ fn unmasked_protocol_gives_a_bit_identical_model() {
 
 /// Two of the four numeric columns range from -4 to 4, but their declared bounds reach a million.
 #[test]
-fn bounds_that_are_far_too_wide_are_remarked_on() {
+fn summary_reports_bounds_that_are_far_too_wide() {
     let dir = tempfile::tempdir().unwrap();
     let summary = run(dir.path(), |scenario| {
         scenario.conditions.faults.clear();
@@ -179,6 +179,7 @@ fn the_federation_learns_with_privacy() {
     let epsilon_by_adversary: Vec<_> =
         summary.epsilon_against.iter().map(|a| a.epsilon.unwrap()).collect();
     assert_eq!(epsilon_by_adversary.len(), 4);
+    // Index 2 is `Adversary::Colluders`, whose epsilon is charged to the budget.
     assert_eq!(epsilon_by_adversary[2], spent);
     assert!(summary.learning_curve.len() >= 20);
     assert_eq!(summary.learning_curve.last().unwrap().test_auc, summary.test_auc);
@@ -232,7 +233,7 @@ fn the_model_is_whole_and_everything_verifies() {
     assert!(evidence_only_verdict.contains("none given"), "{evidence_only_verdict}");
 }
 
-/// Tampers with the model's provenance metadata and with its card's page.
+/// Tampers with the model's provenance metadata and with `model-card.md`.
 #[test]
 fn forged_model_metadata_or_card_page_is_refused() {
     let dir = copy();
@@ -388,6 +389,7 @@ fn personalised_layer_stays_at_each_agency() {
             vec![Fault { agency: "isle".into(), from_round: 3, to_round: Some(5) }];
     });
     assert_eq!((summary.dropped.len(), summary.attempts), (0, summary.rounds + 1));
+    // The shared first layer has 64 parameters, and the personalised last layer has 9.
     assert_eq!((summary.parameters, summary.learning_curve.len()), (64 + 9, 1));
     let (quality, best) = (summary.quality(), summary.best_silo().unwrap().1);
     assert!(quality > best - 0.05, "{quality} against {best}");
@@ -400,7 +402,7 @@ fn personalised_layer_stays_at_each_agency() {
     let (north, isle) = (model("north"), model("isle"));
     assert_eq!((&north[..64], &isle[..64]), (&shared[..], &shared[..]));
     assert_ne!(north[64..], isle[64..]);
-    // The evidence verifies without the agencies' models, but cannot measure their quality.
+    // The evidence verifies without the agencies' models, but measuring quality needs those models.
     std::fs::remove_dir_all(run.root().join("models")).unwrap();
     let replayed = Replay::verify(&run).unwrap();
     let problem = tributary_analysis::personal::load_models(&run, &replayed).unwrap_err();
@@ -490,8 +492,8 @@ fn adaptive_clipping_finds_its_norm_and_verifies() {
     assert_eq!(summary.survivors.last().map(Vec::len), Some(5));
     let fixed_clip_auc =
         Summary::read(&RESULTS.path().join("summary.json")).unwrap().test_auc.unwrap();
-    let found = summary.test_auc.unwrap();
-    assert!(found > fixed_clip_auc - 0.1, "{found}, with a fixed norm {fixed_clip_auc}");
+    let adaptive_clip_auc = summary.test_auc.unwrap();
+    assert!(adaptive_clip_auc > fixed_clip_auc - 0.1, "{adaptive_clip_auc}, with a fixed norm {fixed_clip_auc}");
 }
 
 /// A final round evaluates the model on held-out records, and the privacy statement includes its cost.
@@ -560,12 +562,13 @@ fn compact_encoding_trains_as_well_on_fewer_bytes() {
         statement.verify().unwrap();
         let claims = statement.claims.as_ref().unwrap();
         assert!(claims.mechanism.contains("Hadamard"), "{}", claims.mechanism);
+        // Index 2 is `Adversary::Colluders`. Rounding adds 1e-15 to delta for each release.
         let claim = claims.adversaries[2].guarantee.as_ref().unwrap();
         let release = claims.releases.last().unwrap();
         assert_eq!(claim.delta_terms.rounding, f64::from(release.count) * 1e-15);
         assert!(compact.epsilon.unwrap() <= 2.0 + 1e-9);
-        let (found, expected) = (compact.test_auc.unwrap(), wide.test_auc.unwrap());
-        assert!(found > expected - 0.1, "{found}, in wide encoding {expected}");
+        let (compact_auc, wide_auc) = (compact.test_auc.unwrap(), wide.test_auc.unwrap());
+        assert!(compact_auc > wide_auc - 0.1, "{compact_auc}, in wide encoding {wide_auc}");
         let size = |dir: &Path| std::fs::metadata(RunDir::find(dir).unwrap().sum(5)).unwrap().len();
         assert!(size(dir.path()) * 10 < size(RESULTS.path()) * 9);
     }

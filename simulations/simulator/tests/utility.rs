@@ -79,6 +79,7 @@ fn write_raw_files(dir: &Path) {
     std::fs::create_dir_all(&digits).unwrap();
     let count = 200u32;
     let size = count.to_be_bytes();
+    // An IDX file starts with two zero bytes, the element type (8 is unsigned byte) and the number of dimensions.
     let (mut images, mut labels, mut writers) = (vec![0, 0, 8, 3], vec![0, 0, 8, 1], String::new());
     for part in [size, 28u32.to_be_bytes(), 28u32.to_be_bytes()] {
         images.extend(part);
@@ -136,7 +137,7 @@ fn public_data_dir() -> Option<PathBuf> {
     exists.then_some(dir)
 }
 
-/// Training and held-out rows of each agency.
+/// Returns the numbers of training and held-out rows of each agency.
 fn sizes(data: &DataDir, agencies: &[&str]) -> Vec<(usize, usize)> {
     let rows = |path: PathBuf| std::fs::read_to_string(path).unwrap().lines().count() - 1;
     let describe = |agency: &&str| {
@@ -184,7 +185,8 @@ fn from_raw_files_to_table_and_plot() {
         assert!(row["epsilon"].as_f64().is_none_or(|e| e > 0.5 && e <= 1.0), "{row}");
         assert_eq!(row["sites"].is_array(), row["problem"] != "digits", "{row}");
     }
-    // One column separates the classes of the synthetic patients.
+    // One column separates the classes of the synthetic patients. Row 0 is the pooled baseline, and row 3 is the
+    // federation in mode `none`.
     assert!(
         rows[0]["accuracy"][0].as_f64() > Some(0.9) && rows[3]["accuracy"][0].as_f64() > Some(0.9)
     );
@@ -227,7 +229,7 @@ fn user_files_are_not_overwritten() {
 }
 
 #[test]
-fn validation_leaves_the_held_out_records_alone() {
+fn validation_split_does_not_use_the_test_records() {
     let dir = tempfile::tempdir().unwrap();
     write_raw_files(dir.path());
     let tables = |validation| {

@@ -71,13 +71,13 @@ impl ResultCache {
     /// Loads cached cells and trains the others, `jobs` at a time. A failed cell does not stop the rest. Returns the
     /// results in cell order, and an error that summarises any failures.
     ///
-    /// `cells` holds each cell's name and key. `train` receives a cell's index, and `count` is called after each
-    /// finished cell.
+    /// `cells` holds each cell's name and key. `train` receives a cell's index, and `on_cells_done` is called after
+    /// each finished cell.
     pub fn run<T: Serialize + DeserializeOwned + Send>(
         &self,
         cells: &[(&str, String)],
         jobs: NonZeroUsize,
-        (on_status, count): (ProgressCallback<'_>, &(dyn Fn(CellsDone) + Sync)),
+        (on_status, on_cells_done): (ProgressCallback<'_>, &(dyn Fn(CellsDone) + Sync)),
         train: impl Fn(usize, ProgressCallback<'_>) -> Result<T, SimulationError> + Sync,
     ) -> (Vec<T>, Option<SimulationError>) {
         let find_cached =
@@ -90,11 +90,11 @@ impl ResultCache {
         let trained = AtomicUsize::new(0);
         let report_done = |done: usize| {
             trained.store(done, Ordering::Relaxed);
-            let outstanding = estimate_remaining(done, to_train, started);
-            count(CellsDone {
+            let remaining = estimate_remaining(done, to_train, started);
+            on_cells_done(CellsDone {
                 done: cached_count + done,
                 total: cells.len(),
-                remaining: outstanding,
+                remaining,
             });
         };
         report_done(0);
@@ -105,14 +105,14 @@ impl ResultCache {
                 on_status(&format!("{text}{}", progress_suffix(done, to_train, started)));
             };
             report(name);
-            let failed = self.failure_marker_path(name);
+            let failure_marker = self.failure_marker_path(name);
             // Remove an earlier run's failure marker.
-            drop(fs::remove_file(&failed));
+            drop(fs::remove_file(&failure_marker));
             let result = train(index, &report)
                 .and_then(|cell_result| self.store(name, key, &cell_result).map(|()| cell_result));
             if result.is_err() {
-                // If the marker cannot be written either, other tasks treat the cell as pending.
-                drop(replace_file(&failed, key.as_bytes()));
+                // If the marker cannot be written either, other cluster tasks treat the cell as pending.
+                drop(replace_file(&failure_marker, key.as_bytes()));
             }
             (index, result)
         };

@@ -8,8 +8,9 @@ use tributary_hub_client::{GENERATION_CONFIG, TOKENIZER_CONFIG};
 
 use super::template::{optional_json, special_token};
 
-/// Returns the name of the model's end token if it differs from a job's default. The default can be wrong: in Qwen's
-/// vocabulary, for example, `</s>` is an ordinary token.
+/// Returns the name of the model's end token if it differs from the one that a job uses by default
+/// (`Vocabulary::default_end`). The default can be wrong: in Qwen's vocabulary, for example, `</s>` is an ordinary
+/// token.
 pub(super) fn non_default_end_token(
     folder: &Path,
     config: &Json,

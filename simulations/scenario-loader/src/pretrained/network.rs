@@ -6,14 +6,14 @@ use toml::Table;
 use tributary_hub_client::{Client, cached_file, is_model_name};
 use tributary_job::family::graph::GraphBase;
 
-/// Returns the base of a job's own network. Returns `None` for other models, and for an invalid section, which the job
-/// parser reports.
+/// Returns the job's `model.base` table, which identifies the initial weights of a researcher's own network. Returns
+/// `None` for other models, and for an invalid section, which the job parser reports.
 pub(super) fn base(job: &Table) -> Option<GraphBase> {
     let base = job.get("model")?.get("base")?;
     base.is_table().then(|| base.clone().try_into().ok()).flatten()
 }
 
-/// Returns the folder with the base's file: beside the job, in the hub's cache, or newly downloaded.
+/// Returns the folder with the weights file: a local folder, in the Hugging Face Hub's cache, or newly downloaded.
 ///
 /// # Errors
 /// If the file is unavailable. The message gives the remedy.
@@ -42,12 +42,12 @@ pub(super) fn folder(
     let folder = super::cache_folder().join(name.replace('/', "--")).join(revision);
     let to_message = |error: &dyn std::fmt::Display| format!("model.base: {error}");
     std::fs::create_dir_all(&folder).map_err(|e| to_message(&e))?;
-    let to = folder.join(&file.name);
-    if !to.is_file() {
+    let destination = folder.join(&file.name);
+    if !destination.is_file() {
         let size_and_hash = Some((file.bytes, file.sha256.as_str()));
         let client = Client::from_env().map_err(|e| to_message(&e))?;
         client
-            .fetch((name, revision, &file.name), &to, size_and_hash, on_note)
+            .fetch((name, revision, &file.name), &destination, size_and_hash, on_note)
             .map_err(|e| to_message(&e))?;
     }
     Ok(folder)

@@ -64,7 +64,7 @@ pub(super) fn special_token<'a>(config: &'a Json, name: &str) -> Option<&'a str>
     token.as_str().or_else(|| token.get("content")?.as_str())
 }
 
-/// The template in a tokenizer's settings; of several, the one named "default".
+/// Returns the chat template in a tokenizer's settings. If there are several, returns the one named "default".
 fn default_template(config: &Json) -> Option<String> {
     let templates = config.get("chat_template")?;
     let is_default = |one: &&Json| one.get("name").and_then(Json::as_str) == Some("default");
@@ -72,8 +72,8 @@ fn default_template(config: &Json) -> Option<String> {
     templates.as_str().or_else(named).map(str::to_owned)
 }
 
-/// Replaces transformers' `{% generation %}` block, which only marks answers, by a block that always runs. White space
-/// control stays as it is.
+/// Replaces transformers' `{% generation %}` block, which only marks answers, by a block that always runs. Jinja's
+/// white space control characters (`-` and `+`) are kept.
 fn without_generation_tags(source: &str) -> String {
     let replace = |piece: &str| {
         let Some((tag, rest)) = piece.split_once("%}") else { return piece.to_owned() };

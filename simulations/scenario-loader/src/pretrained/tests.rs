@@ -1,4 +1,4 @@
-//! Tests that a job which names a base is resolved to one that every party can verify.
+//! Tests that a job which names a base model is completed with the hashes and sizes that every party verifies.
 
 use tributary_data::language::byte_pairs::train_tokenizer;
 use tributary_job::JobSpec;
@@ -23,11 +23,11 @@ mode = "none"
 
 /// Resolves `job` against a local base model whose `config.json` is `config`.
 fn resolve_job(config: &Json, job: &str) -> Result<JobSpec, String> {
-    let text = pin(with_base(config).path(), job)?;
+    let text = pin(folder_with_base_model(config).path(), job)?;
     JobSpec::from_toml(&text).map_err(|error| error.to_string())
 }
 
-fn with_base(config: &Json) -> tempfile::TempDir {
+fn folder_with_base_model(config: &Json) -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let base = folder.path().join("base");
     std::fs::create_dir(&base).unwrap();
@@ -108,6 +108,7 @@ fn distilbert_and_roberta_are_recognised() {
 
 #[test]
 fn adam_is_the_default_without_an_optimiser_or_local_training() {
+    // Returns `((optimiser, learning rate), sampling rate)` after the defaults are resolved.
     let resolved_settings = |training: &str, privacy: &str| {
         let job =
             JOB.replace("[privacy]\nmode = \"none\"", &format!("{training}\n[privacy]\n{privacy}"));
@@ -116,19 +117,19 @@ fn adam_is_the_default_without_an_optimiser_or_local_training() {
         let step = (job.training.optimiser, job.training.learning_rate);
         (step, job.privacy.sampling_rate)
     };
-    let plain = "mode = \"none\"";
-    assert_eq!(resolved_settings("", plain).0, (OptimiserKind::Adam, 3e-3));
+    let no_privacy = "mode = \"none\"";
+    assert_eq!(resolved_settings("", no_privacy).0, (OptimiserKind::Adam, 3e-3));
     assert_eq!(
-        resolved_settings("[training]\nlearning_rate = 0.01", plain).0,
+        resolved_settings("[training]\nlearning_rate = 0.01", no_privacy).0,
         (OptimiserKind::Adam, 0.01)
     );
     assert_eq!(
-        resolved_settings("[training]\noptimiser = \"sgd\"", plain).0,
+        resolved_settings("[training]\noptimiser = \"sgd\"", no_privacy).0,
         (OptimiserKind::Sgd, 0.5)
     );
     // With local training, the server averages the agencies' models, which is SGD with a learning rate of 1.
     let local = "[training.local]\nepochs = 1\nbatch_size = 8\nlearning_rate = 0.1";
-    assert_eq!(resolved_settings(local, plain).0, (OptimiserKind::Sgd, 1.0));
+    assert_eq!(resolved_settings(local, no_privacy).0, (OptimiserKind::Sgd, 1.0));
     let silo = resolved_settings(local, "mode = \"silo\"\nepsilon = 8.0\ndelta = 1e-6");
     assert_eq!(silo, ((OptimiserKind::Sgd, 1.0), 1.0));
 }
@@ -159,7 +160,7 @@ fn errors_name_the_unsupported_base_or_setting() {
 
 #[test]
 fn a_pinned_job_stays_as_it_is_and_refuses_other_weights() {
-    let folder = with_base(&gpt2());
+    let folder = folder_with_base_model(&gpt2());
     let pinned = pin(folder.path(), JOB).unwrap();
     assert_eq!(pin(folder.path(), &pinned).unwrap(), pinned);
     std::fs::write(folder.path().join("base/model.safetensors"), "others!").unwrap();
@@ -172,8 +173,9 @@ fn a_pinned_job_stays_as_it_is_and_refuses_other_weights() {
 
 #[test]
 fn texts_end_with_the_token_at_which_the_base_stops() {
+    // Returns the job's `data.text.end` for a base model whose `eos_token_id` is `stops`.
     let end = |stops: Json, job: &str| {
-        let folder = with_base(&gpt2());
+        let folder = folder_with_base_model(&gpt2());
         let vocabulary =
             serde_json::json!({ "?": 0, "</s>": 1, "<|endoftext|>": 2, "<|im_end|>": 3 });
         let model =

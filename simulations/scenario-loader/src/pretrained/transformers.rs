@@ -17,9 +17,10 @@ use super::{
     DEFAULT_RANKS, check_pinned, encoder, fill_lora_defaults, pinned, public_files, summary,
 };
 
-/// Decides whether a job's base needs the transformers trainer, and asks that trainer about it at most once.
+/// Decides whether a job's base model needs the transformers trainer, and asks that trainer for the model's
+/// architecture at most once.
 pub(super) struct Inspector {
-    /// Whether the job says `family = "transformers"`.
+    /// Whether the job sets `family = "transformers"`.
     is_requested: bool,
     has_label: bool,
     described: OnceCell<Result<Architecture, String>>,
@@ -36,7 +37,7 @@ impl Inspector {
         self.is_requested || why_built_in_trainers_cannot_run(config).is_some()
     }
 
-    /// The base's architecture.
+    /// Returns the base model's architecture, as the transformers trainer reports it.
     pub(super) fn describe(&self, config: &Json) -> Result<Architecture, String> {
         let query_trainer = || {
             let program =
@@ -84,6 +85,7 @@ impl Inspector {
         if task.has_head() {
             encoder::set_default_adapters(section, is_private || adaptable_layers.is_empty());
         }
+        // The second, smaller default rank is for private training of a model without a classification head.
         fill_lora_defaults(section, DEFAULT_RANKS[usize::from(is_private && !task.has_head())])?;
         section.insert("family".into(), NAME.into());
         section.insert("base".into(), name.into());
@@ -138,9 +140,9 @@ pub(super) fn alphabet(folder: &Path) -> Result<(Table, Alphabet), String> {
     let text = std::fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
     let names: Vec<&str> = text.lines().map(str::trim).collect();
     let special = |name: &str| {
-        let place = names.iter().position(|known| *known == name);
-        place
-            .map(|place| place as u32)
+        let index = names.iter().position(|known| *known == name);
+        index
+            .map(|index| index as u32)
             .ok_or_else(|| format!("{} has no token {name}", path.display()))
     };
     let is_special = |name: &&str| name.starts_with('<') && name.ends_with('>');
@@ -170,7 +172,7 @@ pub(super) fn alphabet(folder: &Path) -> Result<(Table, Alphabet), String> {
     Ok((tokenizer, Alphabet { tokens, first: special("<cls>")?, last: special("<eos>")? }))
 }
 
-/// The size and normalisation of the images that a base expects.
+/// The size and normalisation of the images that a base model expects.
 fn pixels(folder: &Path, config: &Json) -> Result<Pixels, String> {
     let settings = read_json(&folder.join(PREPROCESSOR_CONFIG)).map_err(|e| e.to_string())?;
     let side = |key: &str| {

@@ -3,7 +3,8 @@
 //! default *wide* encoding and in the coarser *compact* encodings.
 //!
 //! It uses no job, file or data. Bounds come from the Renyi accountant, except that a federation's noise for a target
-//! epsilon is calibrated as for a job. Estimates are never charged.
+//! epsilon is calibrated as for a job. The numerical estimates of epsilon are informative and never charged to a
+//! budget.
 
 mod table;
 mod text;
@@ -46,7 +47,7 @@ pub struct PrivacyInputs {
 /// The parties of secure aggregation.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Federation {
-    /// Nodes n.
+    /// Number of nodes.
     pub nodes: u16,
     /// Minimum number of survivors whose sum is unmasked.
     pub min_survivors: u16,
@@ -73,7 +74,7 @@ pub struct PrivacySolution {
     pub epsilon_bound: f64,
     /// The Renyi order that gave the bound, or 0 if the bound comes from privacy loss distributions.
     pub order: u32,
-    /// Epsilon, numerical estimate; absent where the noise is too small for one.
+    /// A numerical estimate of epsilon; absent if the noise is too small to compute it.
     pub epsilon_estimate: Option<f64>,
     /// The four adversaries, if there is a federation.
     pub adversaries: Vec<AdversaryBound>,
@@ -90,7 +91,7 @@ pub struct AdversaryBound {
     pub adversary: Adversary,
     /// Number of noise shares unknown to the adversary.
     pub honest_shares: u16,
-    /// Upper bound; absent if none can be stated.
+    /// Upper bound on epsilon; absent if no guarantee against this adversary can be computed.
     pub epsilon_bound: Option<f64>,
     /// Numerical estimate.
     pub epsilon_estimate: Option<f64>,
@@ -147,6 +148,7 @@ impl PrivacyInputs {
             (Some(target), None, Some(q), Some(t)) => {
                 let z = match &self.federation {
                     Some(federation) => {
+                        // The noise multiplier 1.0 is a placeholder, which the calibration replaces.
                         let shape = federation.parameters(1.0, q);
                         let main = (KIND, &shape, t, Part::All);
                         let job =

@@ -1,4 +1,4 @@
-//! A sweep: noise for a grid of epsilons and rounds.
+//! The output of `simulate privacy --table`: noise multipliers for a grid of epsilons and round counts.
 
 use serde::Serialize;
 use tributary_federation::error::SimulationError;
@@ -71,14 +71,14 @@ impl Sweep {
                     rounds: Some(rounds),
                     ..inputs.clone()
                 };
-                let answer = row_inputs.calculate().ok();
+                let solution = row_inputs.calculate().ok();
                 rows.push(SweepRow {
                     epsilon,
                     rounds,
-                    noise_multiplier: answer.as_ref().map(|a| a.noise_multiplier),
-                    epsilon_bound: answer.as_ref().map(|a| a.epsilon_bound),
-                    epsilon_estimate: answer.as_ref().and_then(|a| a.epsilon_estimate),
-                    lane_bits: answer.and_then(|a| a.lanes).map(|lanes| lanes.bits),
+                    noise_multiplier: solution.as_ref().map(|a| a.noise_multiplier),
+                    epsilon_bound: solution.as_ref().map(|a| a.epsilon_bound),
+                    epsilon_estimate: solution.as_ref().and_then(|a| a.epsilon_estimate),
+                    lane_bits: solution.and_then(|a| a.lanes).map(|lanes| lanes.bits),
                 });
             }
         }

@@ -34,20 +34,22 @@ fn each_unknown_follows_from_the_other_three() {
 
 #[test]
 fn federation_adds_bounds_per_adversary_and_lane_width() {
-    let answer =
+    let solution =
         PrivacyInputs { federation: federation(), ..example_inputs() }.calculate().unwrap();
-    let bounds: Vec<_> = answer.adversaries.iter().map(|a| a.epsilon_bound.unwrap()).collect();
+    let bounds: Vec<_> = solution.adversaries.iter().map(|a| a.epsilon_bound.unwrap()).collect();
     assert!(bounds.windows(2).all(|w| w[0] < w[1]), "{bounds:?}");
-    assert!((bounds[2] - 1.88).abs() < 0.01 && answer.epsilon_bound == bounds[2]);
-    for a in &answer.adversaries {
+    // Index 2 is `Adversary::Colluders`, whose epsilon is charged to the budget.
+    assert!((bounds[2] - 1.88).abs() < 0.01 && solution.epsilon_bound == bounds[2]);
+    for a in &solution.adversaries {
         assert!(a.epsilon_estimate.unwrap() < a.epsilon_bound.unwrap());
     }
-    let lanes = answer.lanes.as_ref().unwrap();
+    let lanes = solution.lanes.as_ref().unwrap();
     assert_eq!(lanes.vector_bytes, (10_000 * u64::from(lanes.bits)).div_ceil(8));
-    assert!(answer.to_string().contains("MB / round"));
+    assert!(solution.to_string().contains("MB / round"));
     let target = PrivacyInputs { epsilon: Some(2.0), noise_multiplier: None, ..example_inputs() };
     let calibrated = PrivacyInputs { federation: federation(), ..target }.calculate().unwrap();
-    // The job fits a new budget of that epsilon, whose accounting is slightly conservative.
+    // The noise is calibrated so that the job fits an unused budget of epsilon 2. A budget's accounting is slightly
+    // conservative, so the job's own bound is a little lower.
     assert!(
         calibrated.epsilon_bound <= 2.0 && calibrated.epsilon_bound > 1.9,
         "{}",

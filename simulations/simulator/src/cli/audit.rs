@@ -18,7 +18,7 @@ It is a black-box audit: it runs the node's own code on synthetic records, and c
 with the plan. It detects noise that is missing, weak, used twice or shared, gradients that
 are not clipped, means in place of sums, sampling that is not Poisson, biased rounding, a sampler
 with the wrong shape. A pass is not proof: it does not detect leaks with a probability below about one
-in the number of repetitions, faults that only other records set off, timing, or bad randomness of
+in the number of repetitions, faults that only other records trigger, timing, or bad randomness of
 the operating system. More in docs/trust/privacy.md.";
 
 /// Arguments of `audit`.
@@ -33,8 +33,8 @@ pub struct AuditArgs {
     /// Declared records of each agency, in the order of the job [default: 10,000 each].
     #[arg(long, value_name = "N1,N2,..", value_delimiter = ',', requires = "job")]
     pub declared: Vec<u64>,
-    /// Audit the job with its vectors in compact encoding, at this many integer units per
-    /// root-mean-square coordinate [4 if none is named]. The built-in job is audited in both encodings.
+    /// Audit the job with its vectors in compact encoding, scaled so that the root mean square of a clipped vector's
+    /// coordinates is this many integer units [4 if no value is given]. The built-in job is audited in both encodings.
     #[arg(long, value_name = "RESOLUTION", num_args = 0..=1, default_missing_value = "4")]
     pub compact: Option<f64>,
     /// Run a fifth of the repetitions.
@@ -49,8 +49,8 @@ pub struct AuditArgs {
     /// The trainer that computes gradients.
     #[arg(long, value_enum, default_value = "reference")]
     pub trainer: TrainerKind,
-    /// Audit a deliberately broken pipeline instead, to see what a failure looks like. A fault of compact encoding
-    /// turns that encoding on.
+    /// Audit a deliberately broken pipeline instead, to see what a failure looks like. If the chosen fault is in the
+    /// compact encoding, that encoding is enabled automatically.
     #[arg(long, value_enum, value_name = "NAME")]
     pub mutant: Option<Mutant>,
     /// The job's privacy statement. If the audit passes, a copy with the measured lower bound on epsilon is written

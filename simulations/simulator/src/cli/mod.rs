@@ -177,7 +177,8 @@ pub enum Command {
     ///
     /// The file is a scenario as `run` takes it, with lists in `[[vary]]`: modes, epsilons, algorithms, numbers of
     /// agencies, any setting of the job, or of the scenario's partition, participation, attacks and defence. Writes
-    /// tables for people and programs, and plots, to OUT. Finished cells are saved, so an interrupted sweep resumes.
+    /// human-readable and machine-readable tables, and plots, to OUT. Finished cells are saved, so an interrupted sweep
+    /// resumes.
     ///
     /// With --slurm or --kubernetes a cluster runs it.
     #[command(alias = "experiment", after_help = SWEEP_EXAMPLE)]
@@ -203,9 +204,10 @@ pub enum Command {
     Language(WithTraining<language::Options>),
     /// Train a tokenizer on texts that a released language model generates, for the next job.
     ///
-    /// A tokenizer trained on agencies' texts would reveal their words. This one comes from a model that
-    /// they trained together, and costs no further privacy: a small decoder over bytes or characters is enough.
-    /// Learns byte-level pairs (BPE), writes a tokenizer.json and prints the lines with which a job uses it.
+    /// A tokenizer trained on agencies' texts would reveal their words. This one comes from a model that the agencies
+    /// trained together, and costs no further privacy. A small decoder over bytes or characters is enough as that
+    /// model. Learns a byte-level byte-pair encoding (BPE), writes a tokenizer.json and prints the lines with which a
+    /// job uses it.
     Tokenizer(tokenizer::Options),
     /// Print a completion script for a shell.
     Completions {
@@ -216,7 +218,7 @@ pub enum Command {
     #[command(hide = true)]
     Trainer {
         /// The compute settings, in the format of the trainer's handshake.
-        #[arg(value_name = "JSON", value_parser = compute)]
+        #[arg(value_name = "JSON", value_parser = parse_compute)]
         compute: Compute,
     },
     /// Write the manual pages of all commands into a folder.
@@ -260,9 +262,9 @@ Example:
   simulate new loans.csv --target defaulted --site branch --epsilon 2
   simulate run tributary-loans/scenario.toml --out results";
 
-const SWEEP_EXAMPLE: &str = "Example, before the sections of a scenario:
+const SWEEP_EXAMPLE: &str = "Example. At the top of the scenario file, before its sections:
   seeds = 10                             # or a list
-  compare = [\"pooled\", \"alone\"]        # without federation; or \"cyclic\"
+  compare = [\"pooled\", \"alone\"]        # baselines; \"cyclic\" is also available
 
 and after them:
   [[vary]]
@@ -337,7 +339,7 @@ pub struct TrainingArgs {
 /// Arguments of `verify`.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// The folder of a signed release, or of a run as with --run.
+    /// The folder of a signed release, or the folder of a run (the same as --run).
     #[arg(value_name = "DIR", required_unless_present = "run", conflicts_with = "run")]
     pub dir: Option<PathBuf>,
     /// Folder with manifest.json, rounds.jsonl and sums/; or a results folder with run/ in it.
@@ -509,7 +511,7 @@ pub struct SweepArgs {
     pub cluster: ClusterOptions,
 }
 
-fn compute(text: &str) -> Result<Compute, serde_json::Error> {
+fn parse_compute(text: &str) -> Result<Compute, serde_json::Error> {
     serde_json::from_str(text)
 }
 

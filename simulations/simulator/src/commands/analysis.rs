@@ -5,7 +5,7 @@ use tributary_statistics::{AnalysisQuestion, Request};
 
 use crate::cli::LocalAnalysis;
 
-/// Runs the analysis. Notes go to the standard error stream, so that programs read the result alone.
+/// Runs the analysis. Notes go to the standard error stream, so that standard output contains only the result.
 pub fn run<R: clap::Args + Request>(arguments: &LocalAnalysis<R>) -> Result<()> {
     let (LocalAnalysis { request, options, files }, mut notes) = (arguments, Vec::new());
     let finished = files.analyse(&AnalysisQuestion::new(request, options)?, &mut notes);

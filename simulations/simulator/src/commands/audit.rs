@@ -52,6 +52,7 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
             Some(mutant) => mutant,
             None => &mut pipeline,
         };
+        // The planted checks add a known row or person to a table and measure its effect on the released sums.
         add_planted(&mut report, pipeline, effort, &mut progress)?;
     }
     // The mutants (deliberately broken pipelines) do not affect analyses, so skip those checks for them.
@@ -105,10 +106,10 @@ fn audit_subject(args: &AuditArgs) -> Result<Subject> {
 }
 
 fn write_annotated_statement(path: &Path, subject: &Subject, report: &Report) -> Result<PathBuf> {
-    let stated = annotate_statement(&statement::read(path)?, subject, report)?;
+    let annotated = annotate_statement(&statement::read(path)?, subject, report)?;
     let name = path.file_stem().unwrap_or_default().to_string_lossy();
     let copy = path.with_file_name(format!("{name}-audited.json"));
-    write(&copy, &(serde_json::to_string_pretty(&stated)? + "\n"))?;
+    write(&copy, &(serde_json::to_string_pretty(&annotated)? + "\n"))?;
     Ok(copy)
 }
 

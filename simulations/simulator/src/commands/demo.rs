@@ -21,14 +21,14 @@ const JOB: &str = include_str!("../../../scenarios/demo/flights-trees.toml");
 
 const SCENARIO: &str = "scenario.toml";
 
-/// First line of the scenario, by which an earlier demo's folder is known.
-/// It is stored and read back: never reword it.
+/// First line of the scenario, by which an earlier demo's folder is recognised. It is stored and read back: never
+/// reword it.
 const DEMO_MARKER: &str = "# Made by `simulate demo`.";
 
 /// The programs of a federation.
 const DAEMONS: [&str; 2] = ["aggregator", "agency-node"];
 
-/// The agency that crashes and restarts, which is the smallest.
+/// The agency that crashes and restarts during the demo. It has the fewest records.
 const CRASHING_AGENCY: &str = "vx";
 
 /// Runs the demo.
@@ -79,12 +79,12 @@ pub fn run(args: &DemoArgs) -> Result<()> {
 fn show(report: &Path, data: &Path, out: &Path) -> Result<()> {
     let opened = tributary_process::browser::open(report);
     let opened = opened.map_err(|problem| anyhow!("{problem}: open the page yourself"));
-    let executable_location = std::env::current_exe()
+    let executable_folder = std::env::current_exe()
         .ok()
-        .and_then(|executable_location| Some(executable_location.parent()?.to_owned()));
+        .and_then(|executable| Some(executable.parent()?.to_owned()));
     let path = std::env::var_os("PATH").unwrap_or_default();
     let Some(programs) =
-        find_daemon_folder(executable_location.into_iter().chain(std::env::split_paths(&path)))
+        find_daemon_folder(executable_folder.into_iter().chain(std::env::split_paths(&path)))
     else {
         println!(
             "To explore a running federation too, put {} beside `simulate` or on the PATH.",

@@ -95,15 +95,15 @@ pub fn run(cli: Cli) -> Result<()> {
 }
 
 fn pin_job(job: &Path, out: &Path) -> Result<()> {
-    let found = pretrained::find(job, &mut |text| eprintln!("note: {text}"))?;
-    let found = found.with_context(|| {
+    let pinned = pretrained::find(job, &mut |text| eprintln!("note: {text}"))?;
+    let pinned = pinned.with_context(|| {
         format!("{} names no base model: there is nothing to pin", job.display())
     })?;
-    JobSpec::from_toml(&found.text).with_context(|| format!("job {}", job.display()))?;
-    let text = format!("# Generated from {} by `simulate pin`.\n\n{}", job.display(), found.text);
+    JobSpec::from_toml(&pinned.text).with_context(|| format!("job {}", job.display()))?;
+    let text = format!("# Generated from {} by `simulate pin`.\n\n{}", job.display(), pinned.text);
     tributary_files::replace(out, text.as_bytes(), None)
         .with_context(|| format!("cannot write {}", out.display()))?;
-    println!("{}\njob        {}", found.description, out.display());
+    println!("{}\njob        {}", pinned.description, out.display());
     Ok(())
 }
 
@@ -215,12 +215,12 @@ fn print_summary(summary: &Summary, out: &Path) {
             println!("           stopped early: {} no longer improved", released.metric);
         }
     }
-    if let Some(found) = &summary.fairness {
-        println!("groups     {}", found.verdict_sentence());
-        found.lines().iter().for_each(|line| println!("           {line}"));
+    if let Some(fairness) = &summary.fairness {
+        println!("groups     {}", fairness.verdict_sentence());
+        fairness.lines().iter().for_each(|line| println!("           {line}"));
     }
-    for (number, remark) in summary.remarks.iter().enumerate() {
-        let level = if number < summary.warning_count() { "warning" } else { "note" };
+    for (index, remark) in summary.remarks.iter().enumerate() {
+        let level = if index < summary.warning_count() { "warning" } else { "note" };
         println!("{level:<10} {}", printable(remark));
     }
     println!("results    {}", out.join(report::FILE).display());

@@ -1,4 +1,4 @@
-//! `simulate run`: a scenario from its file to its report.
+//! `simulate run`: loads a scenario, simulates it, and writes its report.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -145,7 +145,7 @@ fn annotated_scenario(args: &RunArgs, text: &str) -> String {
 struct PreparedTables {
     data: DataDir,
     test: Dataset,
-    /// Records of each agency.
+    /// The declared record count of each agency.
     declared: Vec<u64>,
     /// Notes and warnings to print before training.
     remarks: Vec<String>,

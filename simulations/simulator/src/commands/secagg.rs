@@ -1,4 +1,4 @@
-//! `simulate secagg`: calculate, then run one real round.
+//! `simulate secagg`: calculates the cost of secure aggregation, then runs one round of the real protocol.
 
 use anyhow::Result;
 use tributary_federation::parallel::cores;

@@ -60,7 +60,7 @@ pub fn run(args: &SweepArgs) -> Result<()> {
         println!("{table}");
         print_result_paths(&options.out, ["results.csv", "results.md"]);
     } else {
-        println!("This part is done. The last task to finish writes the tables.");
+        println!("This task is done. The last task to finish writes the result tables.");
     }
     Ok(())
 }

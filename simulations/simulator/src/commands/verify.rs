@@ -15,7 +15,7 @@ pub fn run(args: &VerifyArgs) -> Result<()> {
             let has_no_release_options = args.aggregator_key.is_none() && args.evidence.is_empty();
             ensure!(
                 has_no_release_options,
-                "{} is not a signed release: --run checks a run",
+                "{} is not a signed release: to verify a run, use --run without --aggregator-key and --evidence",
                 dir.display()
             );
             verify_run(dir, args.statement.as_deref())
@@ -33,7 +33,7 @@ fn verify_run(run: &Path, statement: Option<&Path>) -> Result<()> {
 }
 
 fn verify_release(dir: &Path, args: &VerifyArgs) -> Result<()> {
-    ensure!(args.statement.is_none(), "a privacy statement belongs to a run: give it with --run");
+    ensure!(args.statement.is_none(), "--statement applies only to a run (--run), not to a signed release");
     let verdict = signed_release::verify(&signed_release::Request {
         dir,
         aggregator_key: args.aggregator_key.as_deref(),

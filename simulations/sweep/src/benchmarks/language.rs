@@ -74,14 +74,15 @@ pub fn run(
         options.only.is_empty() || options.only.contains(&built_in::kind(&sweep_cell.cell))
     });
     let runner = Runner::new(&sweep, &written, trainer)?;
-    // The inputs of the cache keys that version 0.1.0 computed, so that its results are reused.
+    // The inputs of the cache keys that version 0.1.0 computed, so that its results are reused. `LegacyKeys` describes
+    // the three elements.
     let legacy_keys = ("tributary/language/v1", "", vec![data.test()]);
     let (runs, failure) =
         runner.run_by_seed(&cells, legacy_keys, on_status, |sweep_cell, run, on_status| {
             runner.train(sweep_cell, run, on_status)
         })?;
     let rows = results::rows(&runs);
-    // Baseline rows are found by their mode, which is `none`.
+    // A row's `mode` is the kind of run for a federation, and `none` for the pooled baseline.
     let bits = |mode: &str| Some(rows.iter().find(|row| row.mode == mode)?.figure("bits")?.0);
     let ratio = bits("federated").zip(bits("none")).map(|(federated, pooled)| federated / pooled);
     let mut table = results::markdown(&rows, &runs);

@@ -16,14 +16,15 @@ use crate::experiment::{self, count_cells};
 /// Default maximum number of tasks. It fits Slurm's usual array size limit of 1001.
 const DEFAULT_MAX_TASKS: usize = 1000;
 
-/// Maximum length of a name. Kubernetes appends a suffix and allows 63 characters.
+/// Maximum length of a cluster job's name. Kubernetes appends a suffix and allows 63 characters.
 const MAX_NAME_LENGTH: usize = 40;
 
 /// The options for running a sweep on a cluster.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "On a cluster")]
 pub struct ClusterOptions {
-    /// Submit the sweep to Slurm: an array of tasks that share the cells, followed by a job that writes the tables.
+    /// Submit the sweep to Slurm: an array of tasks that share the cells, followed by a job that writes the result
+    /// tables.
     #[arg(long, group = "cluster", conflicts_with = "task")]
     pub slurm: bool,
     /// Write a manifest for Kubernetes: an indexed job whose tasks share the cells.
@@ -70,7 +71,7 @@ pub struct ClusterOptions {
     /// Kubernetes: a container image that contains `simulate`.
     #[arg(long, value_name = "IMAGE", requires = "kubernetes")]
     pub image: Option<String>,
-    /// Kubernetes: the persistent volume claim that holds FILE.toml, its tables and DIR.
+    /// Kubernetes: the persistent volume claim that contains the sweep file, its data and the results folder.
     #[arg(long, value_name = "NAME", requires = "kubernetes")]
     pub claim: Option<String>,
     /// Kubernetes: the volume's mount path, both on this machine and in the tasks.
@@ -160,7 +161,7 @@ fn check_memory_size(size: &str) -> Result<&str, SimulationError> {
 pub(crate) mod tests {
     use super::*;
 
-    /// Returns the toy experiment in a folder whose name contains shell metacharacters.
+    /// Returns a submission of the toy sweep, with a results folder whose name contains shell metacharacters.
     pub fn submission(options: &ClusterOptions) -> Submission<'_> {
         let out = PathBuf::from("/data/it's \"$HOME\" `x` $(JOB_COMPLETION_INDEX)");
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("toy.toml");

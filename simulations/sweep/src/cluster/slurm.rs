@@ -1,4 +1,4 @@
-//! Submits a sweep as a Slurm job array, followed by a job that writes the tables.
+//! Submits a sweep as a Slurm job array, followed by a job that writes the result tables.
 //!
 //! Both jobs use one script, which detects from Slurm's environment whether it is an array task.
 
@@ -77,8 +77,8 @@ fn sbatch(folder: &Path, arguments: &[String]) -> Result<String, SimulationError
     })?;
     let decoded = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
     if !output.status.success() {
-        let decoded = decoded(&output.stderr);
-        return Err(SimulationError::Settings(format!("Slurm rejected the sweep: {decoded}")));
+        let stderr = decoded(&output.stderr);
+        return Err(SimulationError::Settings(format!("Slurm rejected the sweep: {stderr}")));
     }
     // `sbatch --parsable` prints `JOB_ID` or `JOB_ID;CLUSTER`.
     Ok(decoded(&output.stdout).split(';').next().unwrap_or_default().to_owned())
@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(array_arguments(&submission(&options))[0], "--array=0-3%2");
     }
 
-    /// Runs the script in a shell, as the third task of an array and on its own.
+    /// Runs the script in a shell, as the array task with index 3 and on its own.
     #[test]
     fn script_passes_arguments_through_the_shell_unchanged() {
         let dir = tempfile::tempdir().unwrap();
@@ -172,8 +172,8 @@ mod tests {
             let mut shell = Command::new("sh");
             shell.arg(&path).env_remove("SLURM_ARRAY_TASK_ID");
             shell.envs(task.map(|task| ("SLURM_ARRAY_TASK_ID", task)));
-            let decoded = String::from_utf8(shell.output().unwrap().stdout).unwrap();
-            decoded.lines().map(str::to_owned).collect::<Vec<_>>()
+            let stdout = String::from_utf8(shell.output().unwrap().stdout).unwrap();
+            stdout.lines().map(str::to_owned).collect::<Vec<_>>()
         };
         let standalone_arguments = run(None);
         assert_eq!(

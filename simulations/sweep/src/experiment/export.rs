@@ -1,4 +1,5 @@
-//! Defines the columns of a sweep's machine-readable results: runs, means and rounds.
+//! Defines the columns of a sweep's machine-readable results: runs, means and rounds. Column names are fixed: `problem`
+//! is the sweep's name, `what` the training method, and `target` the target epsilon.
 
 use std::collections::BTreeSet;
 
@@ -192,9 +193,9 @@ mod tests {
     #[test]
     fn learning_rate_column_holds_the_varied_value() {
         let listed = [("learning_rate".to_owned(), "0.1".to_owned())];
-        let extract =
+        let with_learning_rate =
             |run: Run| Run { learning_rate: (0.1, 0.1), settings: listed.clone().into(), ..run };
-        let table = csv(&example_runs().into_iter().map(extract).collect::<Vec<_>>());
+        let table = csv(&example_runs().into_iter().map(with_learning_rate).collect::<Vec<_>>());
         let lines: Vec<Vec<&str>> =
             table.lines().map(|line| line.rsplitn(4, ',').take(3).collect()).collect();
         assert_eq!(lines[0], ["name", "run", "learning_rate"]);
@@ -203,8 +204,8 @@ mod tests {
 
     #[test]
     fn regression_runs_have_a_squared_error_column() {
-        let extract = |run: Run| Run { accuracy: None, squared_error: Some(0.25), ..run };
-        let runs: Vec<Run> = example_runs().into_iter().map(extract).collect();
+        let as_regression = |run: Run| Run { accuracy: None, squared_error: Some(0.25), ..run };
+        let runs: Vec<Run> = example_runs().into_iter().map(as_regression).collect();
         for csv in [super::runs(&runs).csv(), csv(&runs)] {
             let (names, cells) = csv.split_once('\n').unwrap();
             assert!(names.contains("seconds,squared_error,partition.alpha,"), "{csv}");
@@ -220,15 +221,16 @@ mod tests {
 
     #[test]
     fn means_have_every_setting_in_which_runs_differ() {
-        let extract = |mode: &str, rounds: u32, clip_norm: f64, listed: &[&str]| Run {
+        let make_run = |mode: &str, rounds: u32, clip_norm: f64, listed: &[&str]| Run {
             mode: mode.into(),
             settings: listed.iter().map(|name| ((*name).to_owned(), "1".to_owned())).collect(),
             accuracy: Some(0.5),
             ..Run { rounds, clip_norm, sampling_rate: 0.1, ..Run::default() }
         };
-        let pooled = Run { what: TrainingMethod::Pooled, ..extract("none", 0, 0.0, &[]) };
+        let pooled = Run { what: TrainingMethod::Pooled, ..make_run("none", 0, 0.0, &[]) };
         let columns = |runs: &[Run]| {
             let csv = means(&intervals::rows(&results::rows(runs)), runs).csv();
+            // Skip the first six columns, from `problem` to `epsilon`.
             let count = csv.lines().next().unwrap().split(',').count() - 6;
             let cells = |line: &str| {
                 let all: Vec<String> = line.split(',').map(str::to_owned).collect();
@@ -239,8 +241,8 @@ mod tests {
         };
         // Two `[[vary]]` entries, of which the second sets different rounds and a learning rate.
         let rate = [("learning_rate".to_owned(), "4".to_owned())].into();
-        let second = Run { given: rate, ..extract("b", 20, 1.0, &[]) };
-        let runs = [pooled, extract("a", 10, 1.0, &["delta"]), second];
+        let second = Run { given: rate, ..make_run("b", 20, 1.0, &[]) };
+        let runs = [pooled, make_run("a", 10, 1.0, &["delta"]), second];
         let expected = [
             ["delta", "learning_rate", "rounds", "seeds"],
             ["", "", "", "1"],
@@ -249,7 +251,7 @@ mod tests {
         ];
         let found = columns(&runs);
         assert!(found.iter().zip(expected).all(|(line, all)| line[..4] == all), "{found:?}");
-        let runs = [extract("a", 9, 1.0, &["rounds"]), extract("b", 9, 2.5, &["rounds"])];
+        let runs = [make_run("a", 9, 1.0, &["rounds"]), make_run("b", 9, 2.5, &["rounds"])];
         let found = columns(&runs);
         assert_eq!(
             (&found[0][..2], &found[2][..2]),

@@ -1,4 +1,5 @@
-//! Loads a sweep file: a scenario with its own lists, or an experiment that names a scenario.
+//! Loads a sweep file: either a scenario that contains sweep settings such as `[[vary]]`, or an experiment file that
+//! contains only those settings and names a scenario.
 //!
 //! This module expands the file into cells (one run per combination of settings and seed) with their simulated
 //! conditions, such as faults and attacks. It neither trains nor writes.
@@ -92,7 +93,8 @@ impl Sweep {
         Ok(Self { name, experiment, scenario, path, job })
     }
 
-    /// Returns the cells in row order. `seeds` overrides the file, and `quick` reduces the rounds.
+    /// Returns the cells in the order of the result table's rows. `seeds` overrides the file, and `quick` reduces the
+    /// rounds.
     ///
     /// # Errors
     /// The first invalid setting of any cell.
@@ -280,15 +282,16 @@ mod tests {
 
     #[test]
     fn private_modes_do_not_inherit_placeholders_of_mode_none() {
-        let numbers = "epsilon = 2.0\ndelta = 1e-6\nclip_norm = 1.0\nsampling_rate = 0.1\n";
-        assert!(JOB.contains(numbers));
-        let job = JOB.replace(numbers, "").replace("\"record\"", "\"none\"");
+        let privacy_settings = "epsilon = 2.0\ndelta = 1e-6\nclip_norm = 1.0\nsampling_rate = 0.1\n";
+        assert!(JOB.contains(privacy_settings));
+        let job = JOB.replace(privacy_settings, "").replace("\"record\"", "\"none\"");
         let modes = "seeds = 1\n[[vary]]\nmode = [\"none\", \"record\"]\nepsilon = 2.0";
         let problem = cells_with_job(&job, modes).unwrap_err().to_string();
-        let overrides = "privacy.delta: is missing or not a number: mode \"record\" needs it";
-        assert!(problem.contains(overrides), "{problem}");
+        let expected = "privacy.delta: is missing or not a number: mode \"record\" needs it";
+        assert!(problem.contains(expected), "{problem}");
         let chosen = cells_with_job(&job, &format!("{modes}\nprivacy.delta = 1e-6")).unwrap();
         let clips = chosen.iter().map(|cell| cell.job.privacy.clip_norm).collect::<Vec<_>>();
+        // The cell in mode `none` gets that mode's default clip norm of 10, which the private cell must not inherit.
         assert!(clips.contains(&10.0) && clips.iter().any(|clip| *clip < 10.0), "{clips:?}");
         let given = format!("{modes}\nprivacy.delta = 1e-6\nclip_norm = 3.0\nsampling_rate = 0.1");
         let found = cells_with_job(&job, &given).unwrap();

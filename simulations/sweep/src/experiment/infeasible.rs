@@ -32,7 +32,7 @@ pub fn split_feasible(
     (out, trainer): (&Path, TrainerKind),
     is_trained: impl Fn(&SweepCell) -> bool,
 ) -> Result<(Vec<SweepCell>, Vec<InfeasibleCells>), SimulationError> {
-    let (count, mut records) = (cells.len(), Records::default());
+    let (count, mut records) = (cells.len(), DeclaredRecordsCache::default());
     let (mut problem_by_row, mut feasible) =
         (BTreeMap::<String, Option<String>>::new(), Vec::new());
     for sweep_cell in cells {
@@ -62,13 +62,13 @@ pub fn split_feasible(
 }
 
 /// Cached declared record counts, by data source and data specification.
-type Records = BTreeMap<String, Vec<u64>>;
+type DeclaredRecordsCache = BTreeMap<String, Vec<u64>>;
 
 fn check_feasibility(
     sweep_cell: &SweepCell,
     out: &Path,
     trainer: TrainerKind,
-    declared_cache: &mut Records,
+    declared_cache: &mut DeclaredRecordsCache,
 ) -> Result<(), SimulationError> {
     let job = &sweep_cell.cell.job;
     if sweep_cell.cell.method != TrainingMethod::Federated {

@@ -6,7 +6,8 @@ use super::results::{Row, Run, mean_and_deviation};
 
 /// Returns the half-width of the interval around the mean of `count` values, or 0 for a single value.
 ///
-/// `t(0.975; n - 1) s / sqrt(n)` (Student 1908), which holds exactly if what is measured is normal over the seeds.
+/// `t(0.975; n - 1) s / sqrt(n)` (Student 1908), which holds exactly if the metric is normally distributed over the
+/// seeds.
 pub fn half_width(deviation: f64, count: usize) -> f64 {
     let degrees_of_freedom = count.saturating_sub(1) as f64;
     let t = StudentsT::new(0.0, 1.0, degrees_of_freedom).map(|t| t.inverse_cdf(0.975));

@@ -59,14 +59,14 @@ pub struct Options {
     /// Results folder.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Runs of each cell, at most 10000, overriding the file [default: 3].
+    /// Number of seeds for each combination of settings, at most 10000, overriding the file [default: 3].
     #[arg(long, value_name = "N")]
     pub seeds: Option<u32>,
     /// Cells to train concurrently. More than one helps with few agencies and short rounds.
     #[arg(long, value_name = "N", default_value = "1")]
     pub jobs: NonZeroUsize,
-    /// Train one of N parts of the cells, from 0/N to N-1/N, on machines that share DIR. The last task to finish writes
-    /// the tables.
+    /// Train one of N parts of the cells, from 0/N to N-1/N, on machines that share the results folder. The last task
+    /// to finish writes the result tables.
     #[arg(long, value_name = "K/N")]
     pub task: Option<Task>,
     /// Run a smoke test with one seed and a tenth of the rounds.
@@ -93,7 +93,7 @@ pub fn run(
     run_with_listeners((options, None), trainer, on_status, (&|_| (), &|_| ()))
 }
 
-/// Callbacks for finished cells and for infeasible ones.
+/// Callbacks for finished cells and for infeasible ones, which are left out because their jobs cannot be planned.
 pub type Listeners<'a> = (&'a (dyn Fn(CellsDone) + Sync), &'a dyn Fn(&InfeasibleCells));
 
 /// Like [`run`], with an optional assets folder (base models and tokenizers) that overrides the scenario's.

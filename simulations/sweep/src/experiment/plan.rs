@@ -1,4 +1,5 @@
-//! Expands an experiment into cells by enumerating its lists of job and scenario settings.
+//! Expands a sweep's settings into cells (one training run per combination of settings and seed) by enumerating its
+//! lists of job and scenario settings.
 //!
 //! This module runs nothing and is independent of results.
 
@@ -32,7 +33,7 @@ pub struct Experiment {
     passes: BTreeMap<TrainingMethod, Passes>,
     /// Approximate number of points on a learning curve; 0 for none.
     pub curve: Option<u32>,
-    /// Job overrides for `--quick`, instead of a tenth of the rounds.
+    /// Job overrides for `--quick`. Without them, `--quick` runs a tenth of the rounds.
     quick: Option<Table>,
     /// Whether each agency has held-out records of its own, in `AGENCY/test.csv`.
     pub sites: bool,
@@ -44,7 +45,7 @@ pub struct Experiment {
     pub not_given: Vec<&'static str>,
 }
 
-/// The seeds of each cell: a count, which means 0, 1, 2 and so on, or an explicit list.
+/// The seeds of each combination of settings: a count, which means 0, 1, 2 and so on, or an explicit list.
 #[derive(Debug, Deserialize)]
 #[serde(untagged, expecting = "a number of runs, or a list of seeds")]
 enum Seeds {
@@ -58,7 +59,7 @@ impl Default for Seeds {
     }
 }
 
-/// Maximum seeds per cell. All runs are held in memory before the first starts.
+/// Maximum number of seeds per combination of settings. All runs are held in memory before the first starts.
 const MAX_SEEDS: u32 = 10_000;
 
 /// Factor by which `--quick` reduces the rounds.

@@ -7,8 +7,8 @@ use super::intervals;
 use super::plan::TrainingMethod;
 use super::results::{FIGURES, Row, Run};
 
-/// Plots each result row with one dot per metric in `figures`, or for the primary metric if that is empty. `spread`
-/// names what the whiskers show.
+/// Plots each result row with one dot per metric in `figures`, or for the primary metric if `figures` is empty.
+/// `spread` names what the whiskers show.
 pub fn comparison(rows: &[Row], figures: &[&str], spread: &str) -> Option<String> {
     let mut chart = Chart::new(title(rows.first()?), "");
     for row in rows {
@@ -110,8 +110,10 @@ mod tests {
         let svg = comparison(&rows(&[0.7, 0.85, 0.95].map(runs_around).concat()), &[], "").unwrap();
         let length = |bar: &str| {
             let x = |at| bar.split('"').nth(at).unwrap().parse::<f64>().unwrap();
+            // Split at quotes, pieces 1 and 5 are the line's `x1` and `x2` attributes.
             x(5) - x(1)
         };
+        // An interval is drawn as three lines of class `reach`: the bar, then its two end caps.
         let whiskers = svg.split("class=\"reach\"").skip(1).step_by(3);
         let lengths: Vec<f64> = whiskers.map(length).collect();
         assert_eq!(lengths.len(), 3);

@@ -47,7 +47,7 @@ impl<'a> Agencies<'a> {
         Ok(Self { runner, tables, tests, trainer: Mutex::new(trainer) })
     }
 
-    /// Trains and evaluates a cell, replacing [`Runner::train`].
+    /// Trains and evaluates a cell. This benchmark calls it instead of [`Runner::train`].
     pub fn train(
         &self,
         SweepCell { cell, conditions, .. }: &SweepCell,

@@ -1,5 +1,5 @@
-//! The inventory benchmark, which classifies from their descriptions whether agencies' uses of AI affect rights or
-//! safety.
+//! The inventory benchmark, which predicts from the description of a federal agency's AI use case whether it affects
+//! rights or safety.
 //!
 //! It runs the sweep `scenarios/public/inventory.toml`: federated adapters on a sentence encoder, with pooled and
 //! single-agency baselines. The user supplies the encoder and its tokenizer.
@@ -70,7 +70,7 @@ struct TableStatistics {
 /// Runs the benchmark, and returns the table of results.
 ///
 /// # Errors
-/// Files that are missing or do not fit, or cells that failed.
+/// If a data or encoder file is missing or invalid, or if a cell fails.
 pub fn run(
     options: &Options,
     trainer: TrainerKind,
@@ -91,10 +91,11 @@ pub fn run(
         built_in::load(&written, ("inventory", &data), files, (seeds, options.quick))?;
     let runner = Runner::new(&sweep, &written, trainer)?;
     let agencies = Agencies::new(&data, &job, &runner)?;
-    let trains = job.agencies.iter().map(|agency| data.train(agency));
-    // The inputs of the cache keys that version 0.1.0 computed, so that its results are reused.
+    let training_files = job.agencies.iter().map(|agency| data.train(agency));
+    // The inputs of the cache keys that version 0.1.0 computed, so that its results are reused. `LegacyKeys` describes
+    // the three elements.
     let legacy_keys =
-        ("tributary/inventory/v1", " Federated", [data.test()].into_iter().chain(trains).collect());
+        ("tributary/inventory/v1", " Federated", [data.test()].into_iter().chain(training_files).collect());
     let (runs, failure) =
         runner.run_by_seed(&cells, legacy_keys, on_status, |sweep_cell, run, on_status| {
             agencies.train(sweep_cell, run, on_status)

@@ -37,7 +37,7 @@ pub fn compute_quality(
     let all = auc_and_accuracy(&(probabilities.concat(), labels.concat()));
     let per_agency = predictions.iter().zip(can_train).filter(|(_, can_train)| **can_train);
     let (aucs, accuracies): (Vec<f64>, Vec<f64>) =
-        per_agency.filter_map(|(per_agency, _)| auc_and_accuracy(per_agency)).unzip();
+        per_agency.filter_map(|(predictions, _)| auc_and_accuracy(predictions)).unzip();
     let Some((auc, accuracy)) = all.filter(|_| !aucs.is_empty()) else {
         let text = "the model is not finite, or all held-out descriptions have the same class";
         return Err(SimulationError::Trainer(text.into()));
@@ -78,8 +78,8 @@ pub fn fit_offset((probabilities, labels): &Predictions) -> f64 {
 /// Adds each agency's offset to the logits of its predictions.
 pub fn apply_offsets(predictions: &[Predictions], offsets: &[f64]) -> Vec<Predictions> {
     let shifted = |((probabilities, labels), offset): (&Predictions, &f64)| {
-        let per_agency = probabilities.iter().map(|p| sigmoid(logit(*p) + offset) as f32);
-        (per_agency.collect(), labels.clone())
+        let shifted_probabilities = probabilities.iter().map(|p| sigmoid(logit(*p) + offset) as f32);
+        (shifted_probabilities.collect(), labels.clone())
     };
     predictions.iter().zip(offsets).map(shifted).collect()
 }
@@ -109,6 +109,7 @@ mod tests {
         ];
         let scores = compute_quality(&predictions, &[true, true, false, true]).unwrap();
         assert_eq!((scores.own_auc, scores.own_accuracy), (0.5, 0.5));
+        // Each term counts the negative rows that one positive row outranks (ties count half), out of 5 x 3 pairs.
         assert!((scores.auc - (3.0 + 3.0 + 0.5 + 1.5 + 2.0) / 15.0).abs() < 1e-12);
         assert_eq!(scores.accuracy, 5.0 / 8.0);
         assert!(compute_quality(&predictions, &[false; 4]).is_err());

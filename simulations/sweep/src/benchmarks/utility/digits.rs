@@ -1,5 +1,5 @@
-//! Handwritten digits by writer: the MNIST test set with the writers of QMNIST (Yadav and Bottou
-//! 2019, "Cold Case: The Lost MNIST Digits"), shared out to ten agencies. Every fifth digit of a writer is held out.
+//! Handwritten digits by writer: the MNIST test set with the writers of QMNIST (Yadav and Bottou 2019, "Cold Case: The
+//! Lost MNIST Digits"), partitioned among ten agencies. Every fifth digit of a writer is held out.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -29,7 +29,7 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
     let images = read_idx(&dir.join("t10k-images-idx3-ubyte.gz"), 3)?;
     let labels = read_idx(&dir.join("t10k-labels-idx1-ubyte.gz"), 1)?;
     let path = dir.join("qmnist_labels_first10000.tsv");
-    // Digit and writer: columns 0 and 2.
+    // Parses a line into `(digit, writer ID)`, which are its columns 0 and 2.
     let writer = |(number, line): (usize, &str)| {
         let cells: Vec<u32> = line.split_ascii_whitespace().map_while(|c| c.parse().ok()).collect();
         let found = cells.first().copied().zip(cells.get(2).copied());
@@ -63,6 +63,7 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
 }
 
 /// Maps each writer to an agency. Agencies get consecutive ranges of writer IDs with about equal numbers of images.
+/// `writers` has the `(digit, writer ID)` of each image.
 fn assign_writers(writers: &[(u32, u32)]) -> BTreeMap<u32, usize> {
     let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
     writers.iter().for_each(|(_, writer)| *counts.entry(*writer).or_default() += 1);

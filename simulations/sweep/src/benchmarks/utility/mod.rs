@@ -1,7 +1,7 @@
 //! The utility benchmark: a repeatable measurement of accuracy against epsilon on real data, in every privacy mode.
 //!
 //! It prepares tables from public files, runs the sweeps of `scenarios/public`, and checks the results against the
-//! targets.
+//! accuracy targets.
 
 mod digits;
 mod heart;
@@ -31,7 +31,7 @@ pub const JSON: &str = "utility.json";
 /// File name of the Markdown table.
 pub const TABLE: &str = "utility.md";
 
-/// Names of all results.
+/// Names of all result files.
 const RESULTS: [&str; 7] = [
     JSON,
     TABLE,
@@ -86,7 +86,7 @@ pub struct Options {
     pub check: bool,
 }
 
-/// `utility.json`.
+/// The contents of `utility.json`.
 #[derive(Debug, Serialize)]
 struct Document<'a> {
     software_version: &'a str,

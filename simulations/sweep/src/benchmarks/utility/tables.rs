@@ -19,15 +19,15 @@ pub struct Tables {
 }
 
 impl Tables {
-    /// Empty tables of these columns.
+    /// Creates empty tables. `columns` is their CSV header.
     pub fn new<S: ToString>(
         agencies: impl IntoIterator<Item = S>,
         columns: &str,
         validation: bool,
     ) -> Self {
         let silos = agencies.into_iter().map(|agency| (agency.to_string(), Default::default()));
-        let (header, training_count) = (format!("{columns}\n"), BTreeMap::new());
-        Self { header, validation, silos: silos.collect(), training_counts: training_count }
+        let (header, training_counts) = (format!("{columns}\n"), BTreeMap::new());
+        Self { header, validation, silos: silos.collect(), training_counts }
     }
 
     /// Adds a row to an agency. Validation rows are counted separately within each `group`.
@@ -62,7 +62,7 @@ impl Tables {
     }
 }
 
-/// Returns the error for a malformed raw file. The message counts lines from 1.
+/// Returns the error for a malformed raw file. `line` counts from 0, and the message counts from 1.
 pub fn line_error(path: &Path, line: usize, what: &str) -> SimulationError {
     SimulationError::Data(format!("{}: line {} {what}", path.display(), line + 1))
 }
