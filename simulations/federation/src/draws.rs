@@ -6,8 +6,8 @@
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
 
-/// Feistel rounds of [`permuted_index`]. With this many, no pair of indices is grouped together more often than
-/// another.
+/// Feistel rounds of [`permuted_index`]. With this many, every pair of indices is equally likely to share a group when
+/// groups are assigned by permuted position.
 const FEISTEL_ROUNDS: u64 = 8;
 
 /// Returns the deterministic generator for a seed, a purpose label and indices such as the round number.
@@ -53,7 +53,7 @@ pub(crate) fn dirichlet(parameters: &[f64], rng: &mut ChaCha20Rng) -> Vec<f64> {
     let largest = logs.iter().copied().fold(f64::NEG_INFINITY, f64::max);
     let weights: Vec<f64> = logs.iter().map(|log| (log - largest).exp()).collect();
     let sum: f64 = weights.iter().sum();
-    weights.iter().map(|size| size / sum).collect()
+    weights.iter().map(|weight| weight / sum).collect()
 }
 
 /// Returns the position of `at` in the random permutation of `0..count` that `key` selects, without building the
@@ -170,7 +170,7 @@ mod tests {
                 assert!((variance - expected).abs() < 0.01, "{parameters:?}: {variance}");
             }
         }
-        // With tiny parameters, one share takes all the mass.
+        // With tiny parameters, one component takes all the mass.
         let extreme = dirichlet(&[1e-7, 1e-7], &mut rng);
         assert!(extreme.contains(&1.0) && extreme.iter().sum::<f64>() == 1.0, "{extreme:?}");
     }

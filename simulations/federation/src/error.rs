@@ -67,7 +67,7 @@ pub enum SimulationError {
 }
 
 impl SimulationError {
-    /// A failure of the file system at `path`.
+    /// Returns a function for `map_err` that attaches `path` to an I/O error.
     pub fn io(path: &Path) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.to_owned();
         move |source| Self::Io { path, source }

@@ -8,7 +8,8 @@ pub fn cores() -> NonZeroUsize {
     std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)
 }
 
-/// Applies `work` to the items on `threads` threads. `done` receives the number of completed items.
+/// Applies `work` to the items on `threads` threads. After each item, `done` is called with the number of completed
+/// items.
 pub fn map<I: Send, T: Send>(
     threads: NonZeroUsize,
     items: impl IntoIterator<Item = I>,
@@ -18,8 +19,8 @@ pub fn map<I: Send, T: Send>(
     map_with(&mut vec![(); threads.get()], items, |(), item| work(item), done)
 }
 
-/// Like [`map`], with one thread per worker. There must be at least one worker. A single worker runs on the caller's
-/// thread.
+/// Like [`map`], with one thread per element of `workers`, which `work` receives as that thread's mutable state. There
+/// must be at least one worker. A single worker runs on the caller's thread.
 pub(crate) fn map_with<W: Send, I: Send, T: Send>(
     workers: &mut [W],
     items: impl IntoIterator<Item = I>,

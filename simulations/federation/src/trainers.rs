@@ -21,7 +21,7 @@ pub use tributary_training::TrainerKind;
 use crate::error::SimulationError;
 use crate::parallel::cores;
 
-/// Timeout of one call. It is long because the user can interrupt a simulation.
+/// Timeout of one call. It can be this long because the user can interrupt a simulation that hangs.
 const CALL_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Maximum number of transformers trainer processes on the CPU.
@@ -34,7 +34,7 @@ const TRANSFORMERS: Library = Library::Transformers { gpu: 0 };
 #[derive(Debug, Default)]
 struct Programs {
     compute: Compute,
-    /// The processes, by library and folder of base models.
+    /// Each entry is a library, a folder of base models, and the process pool for that pair.
     running: Vec<(Library, Option<PathBuf>, Arc<Process>)>,
 }
 
@@ -204,13 +204,14 @@ pub fn program_is_built() -> bool {
     false
 }
 
-/// Lets trainers use all cores while `work` runs alone. The lowest bits of their results depend on the core count.
+/// Lets trainers use all cores during `work`, which should be the only computation running. The lowest bits of the
+/// trainers' results depend on the core count.
 pub fn with_all_cores<T>(work: impl FnOnce() -> T) -> T {
     remote::with_threads(cores(), work)
 }
 
-/// Generates `count` texts of context length with a released decoder. Each starts after the token `first`, and `choose`
-/// picks each token from the logits.
+/// Generates `count` texts with a trained decoder model. Each fills the model's context and starts after the token
+/// `first`, and `choose` picks each token from the logits.
 ///
 /// # Errors
 /// If the model is not a decoder, or libtorch is unavailable.

@@ -5,12 +5,13 @@ use tributary_job::spec::{BoundsFrom, LabelValues};
 
 use super::fixture::{Random, run_new, run_new_error, run_new_with_prompts, table};
 
-/// A table of a noise column and a target.
+/// Returns a CSV table with a column `x` of random numbers and the target column `y`.
 fn table_with_target(rows: usize, mut target: impl FnMut(usize, &mut Random) -> String) -> String {
     table("x,y", rows, |row, random| format!("{:.3},{}", random.normal(), target(row, random)))
 }
 
-/// Times to an event, where three in four rows have the status `common`.
+/// Returns a CSV table of times to an event (`days`). The status `y` is `common` in three of four rows and `rare` in
+/// the others.
 fn survival_table(common: &str, rare: &str) -> String {
     table("x,days,y", 400, |row, random| {
         format!(
@@ -35,14 +36,14 @@ fn an_ordinary_table_needs_no_option_and_gets_no_warning() {
     );
     assert!(drafted.printed.contains("not covered by epsilon"), "{}", drafted.printed);
     let file = std::fs::read_to_string(drafted.folder.path().join("new/decisions.json")).unwrap();
-    let second = serde_json::json!({
+    let second_decision = serde_json::json!({
         "topic": "positive",
         "column": "y",
         "text": "The positive class is \"left\", not \"stayed\".",
         "option": "--positive stayed",
         "warning": false,
     });
-    assert_eq!(serde_json::from_str::<serde_json::Value>(&file).unwrap()[1], second);
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&file).unwrap()[1], second_decision);
     assert_eq!(run_new(&text, "--positive STAYED").positive(), "stayed");
     assert!(run_new_error(&text, "--positive gone").contains("is not a value"));
 }
@@ -55,6 +56,7 @@ fn the_event_is_never_chosen_for_being_rare() {
     assert!(run_new_error(&coded, "--duration days").contains("--event 2 or --event 1"));
     assert_eq!(run_new(&coded, "--duration days --event 2").positive(), "2");
     assert_eq!(
+        // The user picks the prompt's second answer, which is the value "1".
         run_new_with_prompts(&coded, "--duration days", &mut |_| Some(1)).unwrap().positive(),
         "1"
     );
@@ -79,6 +81,7 @@ fn rows_without_a_usable_duration_are_left_out() {
         format!("{:.3},{days},{}", random.normal(), random.flip(0.5))
     });
     let drafted = run_new(&text, "--duration days");
+    // Five of every 50 rows have an unusable duration.
     assert_eq!(drafted.rows_used(), 360);
     assert!(drafted.job.model.family().intervals().iter().all(|end| *end <= 90.0));
 }
@@ -139,6 +142,7 @@ fn a_sentinel_in_the_target_is_left_out_and_a_heavy_tail_is_not() {
     });
     let drafted = run_new(&coded, "");
     assert_eq!(drafted.job.data.label.values, LabelValues::Number { min: 100.0, max: 200.0 });
+    // The 20 rows with a sentinel and the one row with "#DIV/0!" are left out.
     assert_eq!((drafted.rows_used(), drafted.option(Topic::Bounds, "y")), (979, "--keep y"));
     assert_eq!(run_new(&coded, "--keep y").rows_used(), 999);
     let mut largest: f64 = 0.0;
@@ -155,7 +159,7 @@ fn a_sentinel_in_the_target_is_left_out_and_a_heavy_tail_is_not() {
 }
 
 #[test]
-fn boolean_spellings_merge_and_a_lone_mark_requires_positive() {
+fn boolean_spellings_merge_and_a_target_with_one_value_requires_the_positive_option() {
     let spelled = run_new(
         &table_with_target(300, |row, _| ["Y", "Yes", "N", "No", "Y"][row % 5].to_owned()),
         "",
@@ -169,7 +173,7 @@ fn boolean_spellings_merge_and_a_lone_mark_requires_positive() {
 
 #[test]
 fn values_unique_to_one_person_stay_out_of_the_job() {
-    // Patient 0 has twelve stays, and the others two each.
+    // Patient 0 has twelve hospital stays (rows), and the others two each.
     let text = table("who,ward,y", 612, |row, random| match row {
         0..12 => "0,forensic,Crohn's".to_owned(),
         _ => format!(
@@ -226,7 +230,7 @@ fn with_noise_a_heavy_tail_is_clamped_and_a_light_one_is_not() {
 }
 
 #[test]
-fn classes_merged_sites_and_survey_codes_are_reported() {
+fn decisions_report_the_classes_and_merged_sites_and_survey_codes() {
     let rows = table("site,school,y", 1000, |row, random| {
         let school =
             if row % 20 == 0 { "-9".to_owned() } else { random.between(0, 11).to_string() };

@@ -3,7 +3,8 @@
 //!
 //! All canaries share one template and differ in their digits. A canary's exposure ranks it against reference secrets
 //! that were never trained on: `log2((references + 1) / rank)`. For an unseen canary it averages [`CHANCE_EXPOSURE`].
-//! Each secret's loss before training is subtracted, because some numbers are more probable to begin with.
+//! Secrets are ranked by their loss after training minus their loss before training, because some numbers are more
+//! probable to begin with.
 
 use serde::{Deserialize, Serialize};
 use tributary_data::source::column_key;
@@ -32,18 +33,18 @@ const MAX_PLANTED_ROWS: usize = 100_000;
 #[serde(deny_unknown_fields)]
 pub struct Canaries {
     /// Number of canaries for each entry of `repeats`.
-    #[serde(default = "usual_count")]
+    #[serde(default = "default_count")]
     pub count: usize,
     /// The numbers of times that a canary is repeated in one agency's texts.
-    #[serde(default = "usual_repeats")]
+    #[serde(default = "default_repeats")]
     pub repeats: Vec<usize>,
 }
 
-fn usual_count() -> usize {
+fn default_count() -> usize {
     10
 }
 
-fn usual_repeats() -> Vec<usize> {
+fn default_repeats() -> Vec<usize> {
     vec![1, 10]
 }
 
@@ -103,13 +104,13 @@ impl Canaries {
         let (names, template) = read_template_row(&data.train(first), job)?;
         let mut rng = stream(seed, "canaries", &[]);
         let mut secret = || format!("The access code is {}", digits(&mut rng));
-        let line = |text: &str, person: &str| {
+        let row_with = |text: &str, person: &str| {
             let mut cells = template.clone();
-            for (place, value) in
+            for (column_index, value) in
                 [(names.text, text)].into_iter().chain(names.person.map(|p| (p, person)))
             {
                 cells
-                    .get_mut(place)
+                    .get_mut(column_index)
                     .into_iter()
                     .for_each(|cell| *cell = value.as_bytes().to_owned());
             }
@@ -120,7 +121,7 @@ impl Canaries {
         for (number, repeats) in self.repeats.iter().flat_map(|r| vec![*r; self.count]).enumerate()
         {
             let text = secret();
-            let record = line(&text, &format!("canary {number}"));
+            let record = row_with(&text, &format!("canary {number}"));
             add_line(&record, &mut secrets_table);
             // `append` receives the column names, because this agency's table may order its columns differently from
             // the first agency's.
@@ -128,7 +129,7 @@ impl Canaries {
             append(&data.train(agency), &names.all, &record, repeats)?;
         }
         for number in 0..REFERENCE_SECRETS {
-            add_line(line(&secret(), &format!("other {number}")), &mut secrets_table);
+            add_line(row_with(&secret(), &format!("other {number}")), &mut secrets_table);
         }
         write_file(&data.canaries(), &secrets_table)
     }

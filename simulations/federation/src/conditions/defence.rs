@@ -6,7 +6,8 @@ use serde::Deserialize;
 use tributary_job::JobSpec;
 use tributary_job::spec::PrivacyMode;
 
-/// Minimum agencies in a revealed sum, as in a job. With fewer, one agency could infer another's contribution.
+/// Minimum number of agencies in a group's sum, which is also the minimum for a job. With fewer, one agency could infer
+/// another's contribution.
 const MIN_GROUP_SIZE: usize = 3;
 
 /// The `[defence]` section of a scenario.
@@ -28,10 +29,10 @@ pub enum Defence {
         /// Fraction of the groups trimmed from each end.
         trim: f64,
     },
-    /// Clips every vector to the job's clip norm, as if each agency had to prove this bound, which this protocol does
-    /// not require (norm bounding: Sun, Kairouz, Suresh and McMahan 2019, "Can you really backdoor federated
-    /// learning?"; with proofs under secure aggregation: Lycklama et al. 2023, "RoFL: robustness of secure federated
-    /// learning").
+    /// Clips every vector to the job's clip norm, as if each agency had to prove this bound. Tributary's secure
+    /// aggregation has no such proofs (norm bounding: Sun, Kairouz, Suresh and McMahan 2019, "Can you really backdoor
+    /// federated learning?"; with proofs under secure aggregation: Lycklama et al. 2023, "RoFL: robustness of secure
+    /// federated learning").
     BoundedNorm {},
 }
 
@@ -55,7 +56,7 @@ impl Defence {
         }
     }
 
-    /// Returns the robust mean of the groups, multiplied by the number of agencies.
+    /// Returns the robust mean of the groups, multiplied by the number of agencies. `members` lists the group sizes.
     pub(crate) fn combine(&self, sums: &[Vec<i64>], members: &[usize]) -> Vec<i64> {
         let groups = sums.iter().zip(members).filter(|(_, members)| **members > 0);
         let groups: Vec<(&[i64], f64)> = groups.map(|(sum, m)| (&sum[..], *m as f64)).collect();
@@ -184,13 +185,14 @@ mod tests {
         let trimmed = read("kind = \"trimmed-mean-of-groups\"\ngroups = 5\ntrim = 0.2");
         // After trimming, the group means are 10, 10 and 11 in the first coordinate, and -2, -2 and -1 in the second.
         assert_eq!(trimmed.combine(&sums, &members), [207, -33]);
-        let mean: i64 = sums.iter().map(|sum| sum[0]).sum();
-        assert!(mean > 1_000_000);
+        let undefended_sum: i64 = sums.iter().map(|sum| sum[0]).sum();
+        assert!(undefended_sum > 1_000_000);
     }
 
     #[test]
     fn combine_uses_group_means_and_skips_empty_groups() {
         let sums = [vec![10], vec![40], vec![60], vec![0]];
+        // The group means are 10, 20 and 20. Their median is multiplied by the 6 agencies.
         assert_eq!(median(4).combine(&sums, &[1, 2, 3, 0]), [120]);
         // For an even count, the median is the mean of the two middle values.
         assert_eq!(median(4).combine(&sums, &[1, 2, 3, 1]), [105]);

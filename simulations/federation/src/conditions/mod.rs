@@ -62,9 +62,9 @@ pub enum Protocol {
 }
 
 impl Conditions {
-    /// Applies the attacks to an agency's vector before aggregation, and returns whether any applied. The values are
-    /// integers at the plan's scale and stay within ±`clamp`. Call this only for training rounds, because attacks
-    /// target the model.
+    /// Applies the attacks to an agency's vector before aggregation, and returns whether any applied. `agency` is the
+    /// agency's index, and `agencies` is the number of agencies. The vector's elements are integers at the plan's scale
+    /// and stay within ±`clamp`. Call this only for training rounds, because attacks target the model.
     pub fn apply_attacks(
         &self,
         agencies: usize,
@@ -117,7 +117,8 @@ impl Conditions {
     }
 
     /// Validates the conditions against a job, and rescales its learning rates so that the server's step uses the mean
-    /// over the cohort. Call this once per job; see `Scenario::parse`.
+    /// over the cohort. Call this only once per job, as `Scenario::parse` does, because every call rescales the rates
+    /// again.
     ///
     /// # Errors
     /// If a setting is invalid. The message names the field and its requirement.
@@ -136,7 +137,7 @@ impl Conditions {
             || plan().map_or(usize::MAX, |plan| usize::from(plan.thresholds.corrupt));
         self.attacks.iter().try_for_each(|attack| attack.check(job, max_colluders))?;
         if self.attacks.iter().filter(|attack| attack.is_backdoor()).count() > 1 {
-            return Err("attacks: one \"backdoor\" at most, because its success is measured".into());
+            return Err("attacks: at most one \"backdoor\" is allowed, because a run measures only one success rate".into());
         }
         let cohort_size = self.participation.cohort_size(job.agencies.len());
         self.defence.iter().try_for_each(|defence| defence.check(job, cohort_size))?;
@@ -145,7 +146,7 @@ impl Conditions {
     }
 
     /// Chooses the job's unset hyperparameters, rescales the rates as [`Self::apply_to_job`] does, and returns a
-    /// description of the choices.
+    /// description of the choices. `declared` lists the agencies' declared record counts.
     pub fn choose_hyperparameters(&self, job: &mut JobSpec, declared: &[u64]) -> Option<String> {
         let has_rate = !job.open.learning_rate();
         let chosen = job.resolve_defaults(declared);
@@ -205,6 +206,7 @@ impl Conditions {
         if crashed == 0 || !(job.privacy.mode.is_private() || self.participation.is_full()) {
             return None;
         }
+        // `u_min` does not depend on record counts, so 1000 is a placeholder.
         let plan = Plan::expected(job, &vec![1000; job.agencies.len()], false).ok()?;
         let min_survivors = usize::from(plan.thresholds.u_min);
         let remaining = job.agencies.len().saturating_sub(crashed);
@@ -245,7 +247,7 @@ mod tests {
         let mut vector = vec![3, -4, 0];
         assert!(bounded.apply_attacks(5, 1, 1, 1, 50, &mut vector));
         assert_eq!(vector, [30, -40, 0]);
-        // Rounding can push an honest vector slightly over the bound.
+        // Rounding can push an honest vector slightly over the bound. Such a vector is left unchanged.
         let mut honest = vec![51, 0, 0];
         assert!(!bounded.apply_attacks(5, 2, 1, 1, 50, &mut honest));
         assert_eq!(honest, [51, 0, 0]);

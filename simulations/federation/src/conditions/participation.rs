@@ -104,7 +104,8 @@ impl Participation {
     /// Checks that rounds reach `u_min` survivors, the number for which the noise is calibrated.
     fn check_survivors(&self, job: &JobSpec) -> Result<(), String> {
         let (agencies, mode) = (job.agencies.len(), job.privacy.mode);
-        // Thresholds do not depend on record counts. Other errors are reported once the records have been counted.
+        // Thresholds do not depend on record counts, so 1000 is a placeholder. If planning fails, the error is reported
+        // once the records have been counted.
         let Ok(plan) = Plan::expected(job, &vec![1000; agencies], false) else { return Ok(()) };
         let (min_survivors, cohort_size) =
             (usize::from(plan.thresholds.u_min), self.cohort_size(agencies));
@@ -117,6 +118,7 @@ impl Participation {
             ),
         };
         let mode = mode.name();
+        // A cohort smaller than `u_min` fails even without dropouts.
         let Some(tolerated_dropouts) = cohort_size.checked_sub(min_survivors) else {
             return Err(format!(
                 "participation.cohort: {cohort_size} agencies are selected, and mode {mode:?} unmasks no sum of \
@@ -140,8 +142,9 @@ impl Participation {
         Ok(())
     }
 
-    /// Rescales the job's rates so that the server's step uses the mean over the cohort, although the server divides by
-    /// all agencies or their records. Does nothing while the learning rate is unset.
+    /// Rescales the job's rates so that the server's step uses the mean over the cohort, although the server divides
+    /// the sum by the number of agencies in the whole roster, or by their total record count. Does nothing while the
+    /// learning rate is unset.
     pub(crate) fn average_over_cohort(&self, job: &mut JobSpec) {
         let (agencies, cohort_size) = (job.agencies.len(), self.cohort_size(job.agencies.len()));
         if cohort_size == agencies || job.open.learning_rate() {
@@ -153,6 +156,7 @@ impl Participation {
             // A sum over only the cohort scales the gradient by `share`. Scaling `tau` by the same factor leaves the
             // adaptive optimiser's step unchanged.
             Some(rule) => rule.tau = (rule.tau * share).max(MIN_TAU),
+            // Adam's step size does not scale with the gradient.
             None if training.optimiser == OptimiserKind::Adam => {}
             None => {
                 training.learning_rate /= share;

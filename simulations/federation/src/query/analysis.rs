@@ -71,9 +71,9 @@ impl LocalFiles {
             tables.agencies.iter().map(|table| table.agency.clone()).collect();
         let sql_schema = tributary_sql::Schema::new(survey.columns);
         let sizes = agencies.iter().cloned().zip(survey.rows.iter().copied()).collect();
-        let (schema, unusable) = question.schema(&sql_schema, sizes).map_err(with_causes)?;
+        let (schema, unusable_column_notes) = question.schema(&sql_schema, sizes).map_err(with_causes)?;
         let schema = Schema { is_local: true, seed: self.seed, ..schema };
-        notes.extend(unusable);
+        notes.extend(unusable_column_notes);
         if let Some(report) =
             question.request.answer_without_rounds(&schema).map_err(with_causes)?
         {
@@ -160,7 +160,7 @@ impl LocalFiles {
         Ok(Outcome { analysis: analysis.clone(), context, sums })
     }
 
-    /// Returns an agency's randomness for reading (step 0) or for a round.
+    /// Returns an agency's random generator. `step` is 0 for reading its table, and otherwise the round number.
     fn rng(&self, table: &AgencyTable, step: u32) -> Result<SecretRng, SimulationError> {
         agency_rng(self.seed, &format!("{}/{step}", table.agency))
     }

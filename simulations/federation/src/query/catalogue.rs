@@ -36,8 +36,8 @@ pub struct LocalTable {
     pub columns: BTreeMap<String, ColumnCard>,
 }
 
-/// Lists every table of every agency, with its rows and the names of its columns. The second list has an error message
-/// for each file that cannot be read.
+/// Lists every table of every agency, with its row count and the names of its columns. The second list has an error
+/// message for each file that cannot be read.
 ///
 /// # Errors
 /// If the folder cannot be read, or has no tables.
@@ -171,8 +171,8 @@ pub fn pool(
     while headers.iter().any(|header| header_has_column(header, &site)) {
         site.push_str("_folder");
     }
-    let target = tributary_files::create_new(out, 0o600).map_err(SimulationError::io(out))?;
-    write_rows(&files, &shared, &site, target, out).inspect_err(|_| {
+    let output_file = tributary_files::create_new(out, 0o600).map_err(SimulationError::io(out))?;
+    write_rows(&files, &shared, &site, output_file, out).inspect_err(|_| {
         // Remove the partial file so that it is not mistaken for the whole table. A failure here must not hide the
         // original error.
         let _ = std::fs::remove_file(out);
@@ -184,10 +184,10 @@ fn write_rows(
     files: &[(String, TableFile)],
     columns: &[&str],
     site: &str,
-    target: std::fs::File,
+    output_file: std::fs::File,
     out: &Path,
 ) -> Result<(), SimulationError> {
-    let (mut writer, mut line) = (BufWriter::new(target), Vec::new());
+    let (mut writer, mut line) = (BufWriter::new(output_file), Vec::new());
     add_line(columns.iter().chain([&site]), &mut line);
     writer.write_all(&line).map_err(SimulationError::io(out))?;
     for (agency, file) in files {

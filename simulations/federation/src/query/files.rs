@@ -21,14 +21,14 @@ use crate::tables::own_tables::{has_table_name, tables_named};
 pub(super) struct Tables {
     /// The tables, sorted by agency name.
     pub(super) agencies: Vec<AgencyTable>,
-    /// Folders without such a table.
+    /// Names of the agencies whose folder has no such table.
     without_table: Vec<String>,
 }
 
 /// The combined survey of all agencies' tables.
 #[derive(Debug, Default)]
 pub struct TableSurvey {
-    /// Rows of each agency.
+    /// Each agency's row count.
     pub rows: Vec<u64>,
     /// The columns, by the names that they have in the first table.
     pub columns: Vec<(String, Kind)>,
@@ -140,7 +140,7 @@ impl Tables {
         match problems.as_slice() {
             [] => Ok(()),
             [one] => Err(data_error(one.clone())),
-            all => Err(data_error(format!("{} agencies\n  {}", all.len(), all.join("\n  ")))),
+            all => Err(data_error(format!("{} agencies have a problem with their table:\n  {}", all.len(), all.join("\n  ")))),
         }
     }
 
@@ -211,7 +211,8 @@ fn case_variants(values: &[String]) -> Option<(&String, &String)> {
     values.iter().find_map(|value| Some((by_folded_case.insert(fold(value), value)?, value)))
 }
 
-/// Converts a column's profile to its query schema type. Equal bounds are widened.
+/// Converts a column's profile to its query schema type. If the minimum equals the maximum, the maximum is raised so
+/// that the range has a positive width.
 fn kind(profile: &Profile) -> Kind {
     match profile.kind() {
         survey::Kind::Numbers { min, max, values } => {

@@ -42,7 +42,7 @@ pub struct QueryRequest {
     pub files: FileSettings,
     /// Noise multiplier; 0 for the exact answer.
     pub noise: f64,
-    /// The person column and row limit, if the privacy unit is the person.
+    /// The person column and the maximum number of rows per person, if the privacy unit is the person.
     pub person: Option<Person>,
     /// Makes noise and rounding repeatable.
     pub seed: Option<u64>,
@@ -125,7 +125,8 @@ impl QueryRequest {
         Ok((Forecast::new(&spec, &release, agencies).map_err(accounting_error)?, notes))
     }
 
-    /// Parses the query, scans the tables for its columns' bounds and values, and compiles it.
+    /// Parses the query, scans the tables for its columns' bounds and values, and compiles it. With `plan_only`, the
+    /// scan is skipped if the query uses no column.
     fn prepare(&self, plan_only: bool) -> Result<PreparedQuery, SimulationError> {
         let settings_error = SimulationError::Settings;
         if self.noise != 0.0 && !(0.1..=1e6).contains(&self.noise) {
@@ -171,6 +172,7 @@ impl QueryRequest {
         // Without noise, the rows per person need no limit.
         options.person.iter_mut().for_each(|person| person.records = u32::MAX);
         options.allows_unknown_values = true;
+        // Try one bin per distinct value first. If that vector is too long, compile again with the default limit.
         let finest = Options { max_values: EXACT_VALUE_LIMITS.numbers, ..options.clone() };
         let fits = |spec: &QuerySpec| spec.layout().is_some();
         let (mut spec, remarks) =

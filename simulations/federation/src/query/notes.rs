@@ -24,7 +24,8 @@ struct CellCounts {
 }
 
 impl CellCounts {
-    /// Counts the cells of all agencies.
+    /// Counts a column's cells at all agencies. They are parsed as dates if `are_dates` is set, and otherwise as
+    /// numbers.
     fn count(tables: &Tables, column: &str, are_dates: bool) -> Result<Self, DataError> {
         let (mut cells, mut row, mut scratch) = (Self::default(), Row::default(), Vec::new());
         for agency in &tables.agencies {
@@ -56,7 +57,8 @@ fn format_location(agency: &AgencyTable, line: u64) -> String {
     format!("{}: {}, line {line}", agency.agency, agency.path().display())
 }
 
-/// Returns a refusal's message, with hints where a column's type may differ from what the user expects.
+/// Returns the message of a query's compile error, with hints where a column's type may differ from what the user
+/// expects.
 pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, survey: &TableSurvey) -> String {
     let mut text = refusal.to_string();
     for (name, kind) in &survey.columns {

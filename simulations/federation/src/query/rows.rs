@@ -1,7 +1,7 @@
 //! Table adapters for simulated queries, which never skip a row silently and detect formats while reading.
 //!
-//! Nodes read tolerantly, because a query's success must not depend on one cell. Here the user owns the files, so
-//! errors can be shown.
+//! Nodes tolerate unreadable rows and cells, because a query's success must not depend on one cell. Here the user owns
+//! the files, so errors can be shown.
 
 use tributary_data::DataError;
 use tributary_data::source::survey::{ColumnSurvey, select_all};
@@ -19,10 +19,11 @@ pub(super) struct StrictTable<'a> {
     /// Whether the last column is the person column.
     has_person_column: bool,
     columns: Vec<String>,
-    /// Line of the first row without a person.
+    /// Line of the first row without a valid person identifier.
     first_unidentified: Option<u64>,
-    /// Whether any batch was read, and whether one may have had an unreadable row.
+    /// Whether any batch was read.
     had_batches: bool,
+    /// Whether a batch may have had an unreadable row.
     had_unreadable: bool,
 }
 
@@ -45,8 +46,9 @@ impl<'a> StrictTable<'a> {
         }
     }
 
-    /// Returns the line of the first row without a person, once the table has been read with `unread` rows skipped.
-    /// `reopen` opens the table again to find the line numbers that batches lack.
+    /// Returns the line of the first row without a valid person identifier. Call this after reading the whole table.
+    /// `unread` is the number of rows that the caller skipped. `reopen` opens the table again to find the line numbers
+    /// that batches lack.
     pub(super) fn finish(
         self,
         unread: u64,

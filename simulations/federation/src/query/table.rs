@@ -42,6 +42,7 @@ impl FileSettings {
         if self.date.is_none() && self.first_year.is_some() {
             return Err(problem("--first-year requires --date".to_owned()));
         }
+        // Validate the date options by parsing a mapping that applies them to a dummy column.
         let column_format = self.date.iter().map(|date| ("x".to_owned(), self.dates(date)));
         let findings = Findings { column_formats: column_format.collect(), ..Findings::default() };
         let checked = Mapping::parse(&findings.to_toml());
@@ -83,7 +84,7 @@ pub(super) struct AgencyTable {
 /// An agency's query sums, with its skipped rows.
 pub(super) struct AgencyCounts {
     pub(super) sums: QuerySums,
-    /// Number of rows without a person, and the line of the first.
+    /// Number of rows without a valid person identifier, and the line of the first.
     pub(super) unidentified: Option<(u64, u64)>,
     /// Number of skipped blank rows, and the line of the first.
     pub(super) blank: Option<(u64, u64)>,
@@ -100,7 +101,7 @@ impl AgencyTable {
         Ok(Self { agency, file, remarks: Vec::new() })
     }
 
-    /// Returns the column names. The list is empty if each row names its own fields.
+    /// Returns the column names. The list is empty if each row names its own fields, as in JSON lines.
     pub(super) fn names(&self) -> Vec<String> {
         self.file.open().ok().and_then(|table| table.names()).unwrap_or_default()
     }
@@ -116,7 +117,8 @@ impl AgencyTable {
         selected.map_err(|error| self.table_error(&error))
     }
 
-    /// Surveys the contents and formats of `columns`.
+    /// Scans the contents and formats of `columns`. Returns this table with the detected formats applied, and the
+    /// survey of the columns' values.
     pub(super) fn survey(
         &self,
         columns: &[String],
@@ -243,7 +245,8 @@ impl AgencyTable {
         }
     }
 
-    /// Applies the `--date` pattern, with either separator, to columns whose date format was not detected.
+    /// Applies the `--date` pattern, with either `-` or `/` as its separator, to columns whose date format was not
+    /// detected.
     fn apply_date_pattern(
         &self,
         findings: &mut Findings,
@@ -267,9 +270,10 @@ impl AgencyTable {
             let mut form = None;
             while form.is_none() && table.next(&mut row)? {
                 form = date_formats.iter().find(|form| {
-                    let mut read = row.clone();
-                    form.apply(&mut read, 0);
-                    read.cell(0) != row.cell(0)
+                    // A format matches if applying it changes the cell.
+                    let mut converted = row.clone();
+                    form.apply(&mut converted, 0);
+                    converted.cell(0) != row.cell(0)
                 });
             }
             if let Some(ColumnFormat { date, first_year, .. }) = form.cloned() {

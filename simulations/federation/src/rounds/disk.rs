@@ -25,13 +25,14 @@ struct Job {
     /// The number and restart count of the last key epoch that the node responded to.
     answered_epoch: Option<(u32, u8)>,
     client_state: Option<Secret>,
+    /// An identifier of the table that determines the job's held-out records.
     held_out: Option<String>,
 }
 
 impl Disk {
     /// Stores a state change, as the node daemon's database does.
-    pub fn persist(&mut self, record: StateChange) {
-        match record {
+    pub fn persist(&mut self, change: StateChange) {
+        match change {
             StateChange::Ledger(entry) => self.ledger.push(entry),
             StateChange::Accepted { entry, job, manifest } => {
                 self.ledger.extend(entry);

@@ -11,7 +11,8 @@ pub struct Lifecycle {
     /// Protocol frames that each node sent in the running round.
     sent: Vec<usize>,
     round: Option<u32>,
-    /// Rounds that would have run while the job waited for its agencies.
+    /// Time that the job has spent waiting for crashed agencies, counted in rounds. It counts towards their scheduled
+    /// restart, because the round number does not advance while the job waits.
     rounds_waited: u32,
 }
 
@@ -50,7 +51,8 @@ impl Lifecycle {
         }
     }
 
-    /// Records that a node sent `frames` protocol frames in the running round.
+    /// Records that a node sent `frames` protocol frames in `round`. `running` is whether that round is in progress.
+    /// Frames between rounds are not counted.
     pub fn sent(&mut self, node: usize, round: u32, running: bool, frames: usize) {
         self.enter(round, running);
         if let (true, Some(count)) = (running, self.sent.get_mut(node)) {
@@ -69,9 +71,9 @@ impl Lifecycle {
         self.enter(round, running);
         let mut nodes = Vec::new();
         for fault in &mut self.faults {
-            let committed = self.sent.get(fault.node).is_some_and(|count| *count > 0);
+            let has_sent_frame = self.sent.get(fault.node).is_some_and(|count| *count > 0);
             let due = fault.stage == Stage::Pending && running && round >= fault.from;
-            if due && committed && has_frames(fault.node) {
+            if due && has_sent_frame && has_frames(fault.node) {
                 fault.stage = Stage::Down;
                 nodes.push(fault.node);
             }
@@ -84,7 +86,7 @@ impl Lifecycle {
         self.rounds_waited += 1;
     }
 
-    /// Returns the nodes that restart now, early enough to be invited to their round.
+    /// Returns the nodes that restart now, early enough to be invited to their fault's `to_round`.
     pub fn restarting_nodes(&mut self, round: u32) -> Vec<usize> {
         let mut nodes = Vec::new();
         for fault in &mut self.faults {
@@ -99,9 +101,9 @@ impl Lifecycle {
 
     /// Resets the frame counts when a round starts or ends.
     fn enter(&mut self, round: u32, running: bool) {
-        let now = running.then_some(round);
-        if self.round != now {
-            self.round = now;
+        let running_round = running.then_some(round);
+        if self.round != running_round {
+            self.round = running_round;
             self.sent.fill(0);
         }
     }
@@ -112,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_crashes_after_committing_and_restarts_on_schedule() {
+    fn node_crashes_after_its_first_frame_and_restarts_on_schedule() {
         let fault = Fault { agency: "b".into(), from_round: 2, to_round: Some(4) };
         let mut lifecycle = Lifecycle::new(&[fault], &["a".to_owned(), "b".to_owned()]);
         let always_has_frames = |_| true;

@@ -57,7 +57,7 @@ pub struct Outcome {
 /// Runs the whole job, and calls `observe` for each certified round.
 ///
 /// # Errors
-/// [`SimulationError::Federation`] if the job stops before its last round; names the reason.
+/// [`SimulationError::Federation`] if the job stops before its last round. The message gives the reason.
 pub fn run(
     setup: &Setup<'_>,
     observe: &mut dyn FnMut(&RoundEntry),
@@ -68,8 +68,8 @@ pub fn run(
 /// Like [`run`], but resumes from the rounds in `saved` and saves new ones. `observe` is not called for resumed rounds.
 /// The full protocol always restarts, because its certificates depend on fresh secrets.
 ///
-/// `on_status` receives short progress messages from the start, since setup takes a while with many agencies.
-/// `on_state` receives the starting state and every later state at least once.
+/// `on_status` receives short progress messages even before the first round, because setup takes a while with many
+/// agencies. `on_state` receives the starting state and every later state at least once.
 ///
 /// # Errors
 /// As [`run`], and from the file system.

@@ -39,7 +39,7 @@ pub struct NodeSetup {
     pub table: PathBuf,
     /// Public files that the job may refer to, such as a base model or tokenizer.
     pub assets: Assets,
-    /// The declared record count, the public constant N_i.
+    /// The dataset's public record count, which all parties use for planning.
     pub declared_records: u64,
     /// The kind of trainer that computes gradients.
     pub trainer: TrainerKind,
@@ -117,8 +117,8 @@ impl VirtualNode {
         match self.disk.job() {
             Some(stored_query) if stored_query.is_query() => {
                 for output in engine.end_interrupted(&clock.node(), &stored_query) {
-                    if let Output::Persist(record) = output {
-                        self.disk.persist(record);
+                    if let Output::Persist(change) = output {
+                        self.disk.persist(change);
                     }
                 }
             }
@@ -156,7 +156,7 @@ impl VirtualNode {
         while let Some(frame) = self.inbox.pop_front() {
             for output in engine.handle(&now, frame) {
                 match output {
-                    Output::Persist(record) => self.disk.persist(record),
+                    Output::Persist(change) => self.disk.persist(change),
                     Output::Send(frame) => sent.push(frame),
                     Output::Upload { job, upload } => {
                         sent.extend(upload.map(|message| {
@@ -164,8 +164,8 @@ impl VirtualNode {
                             FromNode::Secagg(Secagg { job, frame })
                         }));
                         for confirmation_output in engine.confirm_upload(&now, job) {
-                            if let Output::Persist(record) = confirmation_output {
-                                self.disk.persist(record);
+                            if let Output::Persist(change) = confirmation_output {
+                                self.disk.persist(change);
                             }
                         }
                     }
@@ -186,7 +186,7 @@ impl VirtualNode {
         let source = DatasetSource {
             declared_records: node_setup.declared_records,
             load: Box::new(move |spec| Dataset::load_csv(&table, spec, &files).map_err(Into::into)),
-            compute_sums: query_counter(node_setup.table.clone()),
+            compute_sums: query_sum_computer(node_setup.table.clone()),
             read_analysis: analysis_reader(node_setup.table.clone()),
             version: Box::new(|| Ok("simulated".to_owned())),
         };
@@ -219,7 +219,7 @@ impl VirtualNode {
 
 /// Returns the callback that computes a query's sums over a table. A simulated agency has no dataset card, and so hides
 /// no columns.
-fn query_counter(table: PathBuf) -> QuerySumComputer {
+fn query_sum_computer(table: PathBuf) -> QuerySumComputer {
     Box::new(move |spec, _, grid, rng| {
         let rows = source::open(&table, ReadOptions::from_path(&table));
         let counted = rows.and_then(|mut rows| query::compute_sums(rows.as_mut(), spec, grid, rng));

@@ -1,8 +1,8 @@
 //! The full protocol: one coordinator and one engine per agency exchange frames in virtual time.
 //!
 //! All nodes process the coordinator's frames in parallel, with one thread per concurrent trainer. Their replies then
-//! reach the coordinator in roster order. Key-agreement keys come from the operating system, because masks cancel and
-//! no sum depends on them.
+//! reach the coordinator in roster order. Key-agreement keys come from the operating system's random generator instead
+//! of the seed. The run is still reproducible, because these keys affect only the masks, which cancel in the sum.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -113,7 +113,7 @@ impl Federation {
             tributary_coordinator::Setup { identity: aggregator, timeouts, scratch };
         let begun = Coordinator::begin(job, None, coordinator_setup, clock.coordinator());
         let (mut coordinator, effects) = begun.map_err(SimulationError::federation)?;
-        // The nodes are idle while the coordinator runs, so it may use all cores.
+        // The nodes are idle while the coordinator runs, so the coordinator may use all cores.
         coordinator.set_capacity(Capacity { threads: parallel::cores(), ..Capacity::default() });
         Ok(Self {
             coordinator,
@@ -208,7 +208,7 @@ impl Federation {
     }
 
     /// Lets every node process its queued frames, and returns the replies in roster order. `on_progress` receives the
-    /// completed and total counts.
+    /// number of nodes that have finished and the number that had frames.
     fn process_node_frames(
         &mut self,
         on_progress: &mut dyn FnMut((usize, usize)),

@@ -1,6 +1,6 @@
 //! The secure aggregation calculator. From the number of agencies, the model size and the expected dropouts, it derives
-//! thresholds, tolerances, traffic and time, and describes what the aggregator can learn. [`trial`] runs one real round
-//! with these settings.
+//! thresholds, the number of tolerated dropouts, traffic and time, and describes what the aggregator can learn.
+//! [`trial`] runs one real round with these settings.
 //!
 //! It is independent of jobs and data. `simulate check-config` prints a job's own plan.
 

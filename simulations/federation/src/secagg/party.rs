@@ -40,7 +40,7 @@ pub trait Vectors {
 pub enum Reply {
     /// One message.
     Message(NodeMessage),
-    /// A masked vector, message by message.
+    /// A masked vector, as an iterator over the messages that carry it.
     Upload(Upload),
 }
 
@@ -118,7 +118,8 @@ impl<V: Vectors> Party<V> {
     /// Handles a message from the aggregator.
     ///
     /// # Errors
-    /// On any failure that would end a round, which leaves nothing to measure.
+    /// On any failure that would abort the round. A trial does not recover from it, because only complete rounds are
+    /// measured.
     pub fn handle(&mut self, message: ServerMessage) -> Result<Vec<Reply>> {
         let mut replies = Vec::new();
         let outputs = match message {

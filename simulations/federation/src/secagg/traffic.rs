@@ -41,6 +41,7 @@ impl Traffic {
         // Number of a node's peers in the cohort. This is an average if the cohort is a subset of the roster.
         let others = u64::from(t.n - 1).max(1);
         let peers = (u64::from(t.degree) * (cohort - 1)).div_ceil(others);
+        // In a complete graph, a node also keeps one share of its own seeds.
         let self_shares = u64::from(t.is_complete());
         let (quorum_size, node_set_bytes) = (u64::from(t.quorum), 2 + u64::from(t.n).div_ceil(8));
         let (header, hash, signature) = (3, 32, 64);
@@ -49,7 +50,8 @@ impl Traffic {
         let packed = shape.bits.packed_bytes(shape.dim as usize) as u64;
         let vector = packed + chunks * (header + hash + 8);
         // The locals below are sizes of messages and their parts. A list entry of 66, 34 or 18 bytes is a 2-byte node
-        // index with a signature, a seed share or an authentication tag.
+        // index with a signature, a seed share or an authentication tag. The 92 bytes in a parcel are an encrypted pair
+        // of shares with its nonce and tag (`SEALED_SHARES`).
         let parcel = 2 + 2 + 1 + 16 + 92 + 2 * hash;
         let commit = signed_envelope
             + 2 * hash
@@ -139,7 +141,7 @@ pub struct Times {
     pub node_masking: f64,
     /// Time for the aggregator to remove the self masks, without dropouts.
     pub unmasking: f64,
-    /// Unmasking time if the expected fraction drops out after the upload grant.
+    /// Unmasking time if the expected fraction of the cohort drops out after the aggregator has permitted uploads.
     pub unmasking_with_dropouts: f64,
 }
 
@@ -154,6 +156,7 @@ impl Times {
         Self {
             node_masking: seconds_per_mask * (peers + 1.0),
             unmasking: seconds_per_mask * cohort,
+            // One self mask per survivor, and one pairwise mask for each surviving peer of each dropout.
             unmasking_with_dropouts: seconds_per_mask
                 * (cohort - dropouts + dropouts * peers * (1.0 - dropouts / cohort)),
         }

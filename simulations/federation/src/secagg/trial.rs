@@ -152,6 +152,7 @@ struct TrialFederation {
     /// Total bytes sent and received by all nodes, in that order.
     traffic: (u64, u64),
     aggregator_seconds: f64,
+    /// The sum and its survivors, once the aggregator has unmasked it.
     unmasked_sum: Option<(Lanes, NodeSet)>,
 }
 
@@ -184,6 +185,7 @@ impl TrialFederation {
         let parties = (0..n).map(NodeIndex).zip(&keys).map(party).collect::<Result<Vec<_>>>()?;
         let cohort = settings.cohort.unwrap_or(n);
         let max_dropouts = thresholds.tolerated_dropouts(cohort);
+        // The 1e-9 keeps floating-point error from truncating a whole number to the one below.
         let count = ((f64::from(cohort) * settings.dropout + 1e-9) as u16).min(max_dropouts);
         // Space the dropouts evenly over the cohort.
         let dropout_index =
@@ -280,9 +282,9 @@ impl TrialFederation {
     /// Returns each node's replies to its queued frames.
     fn collect_replies(&mut self, inboxes: Vec<Inbox>) -> Vec<(NodeIndex, Result<Vec<Reply>>)> {
         let limits = &self.limits;
-        let answer = |party: &mut Party<TestVector>, inboxes: Inbox| {
+        let answer = |party: &mut Party<TestVector>, inbox: Inbox| {
             let mut replies = Vec::new();
-            for frame in inboxes {
+            for frame in inbox {
                 replies.extend(
                     party.handle(ServerMessage::decode(&frame, limits).map_err(trial_error)?)?,
                 );
@@ -290,11 +292,11 @@ impl TrialFederation {
             Ok(replies)
         };
         let parties_with_frames =
-            self.parties.iter_mut().zip(inboxes).filter(|(_, inboxes)| !inboxes.is_empty());
+            self.parties.iter_mut().zip(inboxes).filter(|(_, inbox)| !inbox.is_empty());
         parallel::map(
             self.threads,
             parties_with_frames,
-            |(party, inboxes)| (party.vectors.node, answer(party, inboxes)),
+            |(party, inbox)| (party.vectors.node, answer(party, inbox)),
             |_| (),
         )
     }

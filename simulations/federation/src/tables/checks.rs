@@ -14,7 +14,7 @@ use crate::tables::data::{DataDir, Tables};
 use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::TextTable;
 
-/// Fraction of a column's cells from which a warning is given.
+/// A warning is given if at least this fraction of a column's cells is missing or in none of the job's categories.
 const WARNING_SHARE: f64 = 0.05;
 
 /// Warning threshold for out-of-bounds cells. It is low because such cells may hold a missing-value code such as -999,
@@ -26,8 +26,8 @@ const CLAMPED_WARNING_SHARE: f64 = 0.01;
 const DRAFTED_CLAMPED_WARNING_SHARE: f64 = 0.25;
 
 impl Tables {
-    /// Checks that a model can learn from the tables, which were read from `data`. Returns warnings about data that it
-    /// would ignore or misread.
+    /// Checks that a model can learn from the tables, which were read from `data`. Returns warnings about data that the
+    /// model would ignore or misread.
     ///
     /// # Errors
     /// If the values of the label or of a categorical column do not match those that the job lists.
@@ -96,8 +96,8 @@ impl Tables {
         }
     }
 
-    /// Warns about classes that no record has. Single agencies may lack classes, and a long class list may have unused
-    /// entries.
+    /// Warns about classes that no record has. This is only a warning, because a long class list may have unused
+    /// entries. A class that only some agencies lack is not reported.
     fn absent_classes(
         &self,
         spec: &DataSpec,
@@ -154,6 +154,7 @@ impl Tables {
     /// Returns one warning for each numeric column with many cells outside the job's bounds.
     fn out_of_bounds_warnings(&self, spec: &DataSpec) -> Vec<String> {
         let mut warnings = Vec::new();
+        // Each entry is a name, a minimum, a maximum and the number of columns that it covers.
         let features = spec.features.iter().map(|feature| match feature {
             FeatureSpec::Numeric { column, min, max, .. } => Some((column.clone(), *min, *max, 1)),
             FeatureSpec::Block { prefix, min, max, count } => {
@@ -204,9 +205,9 @@ impl Tables {
     fn missing_target_warnings(&self, job: &JobSpec) -> Vec<String> {
         let features = job.data.features.iter().zip(job.target_feature_mask());
         let standardised = features.filter(|(feature, _)| feature.is_standardised());
-        let columns = job.data.standardised().zip(standardised.map(|(_, is_learned)| is_learned));
+        let columns = job.data.standardised().zip(standardised.map(|(_, is_target)| is_target));
         let mut warnings = Vec::new();
-        for (at, (column, _)) in columns.enumerate().filter(|(_, (_, is_learned))| *is_learned) {
+        for (at, (column, _)) in columns.enumerate().filter(|(_, (_, is_target))| *is_target) {
             for (agency, data) in &self.silos {
                 let share = data.count_missing(at) as f64 / data.len().max(1) as f64;
                 if share >= WARNING_SHARE {
@@ -238,7 +239,7 @@ impl Tables {
         data: &DataDir,
         column: &str,
     ) -> Result<BTreeSet<String>, SimulationError> {
-        /// More values than a message can list.
+        /// Exceeds the number of values that a message lists, so that the message can end with "and others".
         const MAX_EXAMPLES: usize = 20;
         let (mut found, mut scratch) = (BTreeSet::new(), Vec::new());
         for (agency, _) in &self.silos {
@@ -354,9 +355,9 @@ mod tests {
         let warnings = tables.missing_target_warnings(&autoencoder_job);
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(warnings[0].starts_with("north: 50 % of x2 is missing, and the model"));
-        let classes = JobSpec::from_toml(TOY).unwrap();
+        let classifier_job = JobSpec::from_toml(TOY).unwrap();
         assert!(
-            tables.missing_target_warnings(&classes).is_empty(),
+            tables.missing_target_warnings(&classifier_job).is_empty(),
             "a classifier uses these columns only as inputs"
         );
     }

@@ -120,8 +120,8 @@ impl DataDir {
         load(&self.canaries(), spec, &self.assets())
     }
 
-    /// Returns, for each row of an agency's table, a number in `[0, 1)` hashed from its person. A row without a person
-    /// gets its own number. Returns `None` if rows were not grouped by person.
+    /// Returns, for each row of an agency's table, a number in `[0, 1)` hashed from its person identifier. For a row
+    /// without a valid identifier, the row index is hashed instead. Returns `None` if rows were not grouped by person.
     ///
     /// # Errors
     /// If the table cannot be read.

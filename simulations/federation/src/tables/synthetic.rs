@@ -16,7 +16,7 @@ use crate::tables::data::DataDir;
 /// Values of the category column `kind`.
 pub const KINDS: [&str; 3] = ["red", "green", "blue"];
 
-/// One in this many cells is empty.
+/// On average, one in this many numeric cells is empty.
 const EMPTY_ONE_IN: u64 = 50;
 
 /// The `[synthetic]` section of a scenario. Columns: `x1` .. `xN` within ±4, `kind` (one of [`KINDS`]) and the label
@@ -85,7 +85,7 @@ fn default_spread() -> f64 {
 
 /// Writes `<agency>/train.csv`, and a `test.csv` to which all agencies contribute equally. `rows` creates an agency's
 /// row generator from its index and its own random stream. A generator appends one row to a table; its second argument
-/// is true for the test table.
+/// is true for the test table. `counts` gives each agency's number of training rows.
 pub(crate) fn write_tables<S: FnMut(&mut String, bool)>(
     root: DataDir,
     agencies: &[String],

@@ -17,9 +17,9 @@ use crate::tables::synthetic::{PerAgency, write_tables};
 
 const HEADER: &str = "age,school,hours,occupation,married,sex,income\n";
 
-/// The `[synthetic_income]` section of a scenario. Columns: `age`, `school` (years and degrees, 1 to 24), `hours` a
-/// week, `occupation` (a code up to 9999, the better paid ones first), `married` (`yes` or `no`), `sex` (`female` or
-/// `male`) and the label `income` (`high` or `low`).
+/// The `[synthetic_income]` section of a scenario. Columns: `age`, `school` (the level of education, 1 to 24), `hours`
+/// a week, `occupation` (a code up to 9999, where lower codes are better paid), `married` (`yes` or `no`), `sex`
+/// (`female` or `male`) and the label `income` (`high` or `low`).
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SyntheticIncome {
@@ -80,7 +80,8 @@ impl SyntheticIncome {
     }
 }
 
-/// Appends a person's row unless it is removed. Removal does not affect later draws.
+/// Draws a person and appends their row. The row of a high-income woman is removed with probability `removal_rate`.
+/// Removal does not affect later draws.
 fn append_person(rng: &mut ChaCha20Rng, removal_rate: f64, table: &mut String) {
     let (is_female, is_married) = (uniform(rng) < 0.48, uniform(rng) < 0.55);
     let mut clamped_normal = |mean: f64, spread: f64, low: f64, high: f64| {
@@ -128,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_removes_only_high_income_women_at_the_listed_agencies() {
+    fn lost_setting_removes_only_high_income_women_at_the_listed_agencies() {
         let (complete, biased) = (files(&spec(&[])), files(&spec(&[("b", 0.6)])));
         assert_eq!([&complete[0], &complete[2]], [&biased[0], &biased[2]]);
         assert_eq!([complete[0].lines().count(), complete[2].lines().count()], [2001, 101]);

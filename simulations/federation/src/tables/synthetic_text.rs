@@ -97,9 +97,9 @@ impl TextGenerator {
         let _ = write!(table, "{agency}-{speaker},");
         for i in 0..SENTENCES {
             let (subject, verb) = (self.pick_favoured(SUBJECTS), self.pick_uniform(VERBS));
-            let (object, time) = (self.pick_favoured(OBJECTS), self.pick_uniform(ADVERBIALS));
+            let (object, adverbial) = (self.pick_favoured(OBJECTS), self.pick_uniform(ADVERBIALS));
             let gap = if i == 0 { "" } else { " " };
-            let _ = write!(table, "{gap}{subject} {verb} {object} {time}.");
+            let _ = write!(table, "{gap}{subject} {verb} {object} {adverbial}.");
         }
         table.push('\n');
     }

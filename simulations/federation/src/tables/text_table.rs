@@ -1,6 +1,6 @@
 //! Streams a table row by row with every column as text, for copying into other files.
 //!
-//! It reads all formats that agencies can, through the same readers, and writes CSV. It is independent of jobs and of
+//! It reads every format that nodes support, through the same readers, and writes CSV. It is independent of jobs and of
 //! how rows are used.
 
 use std::collections::HashSet;
@@ -20,7 +20,7 @@ pub struct TextTable<'a> {
     file: &'a TableFile,
     table: MappedTable<'a>,
     names: Vec<String>,
-    /// Indices of the derived columns.
+    /// Indices of the derived columns, which the mapping computes from other columns.
     derived: Vec<usize>,
     row: Row,
 }
@@ -112,7 +112,8 @@ fn json_lines_columns(file: &TableFile) -> Result<Vec<String>, SimulationError> 
     for line in lines {
         let line = line.map_err(SimulationError::io(file.path()))?;
         let Ok(object) = serde_json::from_slice::<Map<String, Value>>(&line) else { continue };
-        // Nested values are not cells, except for a list of objects, which may be a conversation's messages.
+        // Fields with nested values do not become columns, except for a list of objects, which may be a conversation's
+        // messages.
         let is_cell = |cell: &Value| match cell {
             Value::Array(items) => items.first().is_some_and(Value::is_object),
             other => !other.is_object(),

@@ -32,8 +32,8 @@ pub enum AttackKind {
     /// Records get wrong labels (Tolpegin, Truex, Gursoy and Liu 2020, "Data poisoning attacks against federated
     /// learning systems").
     FlipLabels {
-        /// The source and target class. By default, class c of C becomes C - 1 - c (Fang et al. 2020, "Local model
-        /// poisoning attacks to Byzantine-robust federated learning").
+        /// The source and target class. By default, with `n` classes, class `c` becomes `n - 1 - c` (Fang et al. 2020,
+        /// "Local model poisoning attacks to Byzantine-robust federated learning").
         pair: Option<(u32, u32)>,
     },
     /// Teaches the model to associate an input pattern, the trigger, with one label (Gu, Dolan-Gavitt and Garg 2017,
@@ -50,8 +50,8 @@ pub enum AttackKind {
     },
     /// The attacker's vector is multiplied, so that it outweighs the others (Bagdasaryan et al. 2020, section 4.2).
     Scale {
-        /// The multiplier. The default, agencies divided by attackers, replaces the shared model with the attackers'
-        /// once the honest updates are near zero.
+        /// The multiplier. The default is the number of agencies divided by the number of attackers. It replaces the
+        /// shared model with the attackers' model once the honest updates are near zero.
         factor: Option<f64>,
     },
     /// The attacker's vector is negated (Li, Xu, Chen, Giannakis and Ling 2019, "RSA: Byzantine-robust
@@ -64,7 +64,8 @@ pub enum AttackKind {
     /// federated learning: attacks and defenses"; Fraboni, Vidal and Lorenzi 2021, "Free-rider attacks on model
     /// aggregation in federated learning").
     FreeRider {
-        /// Size of the disguising noise, relative to an honest vector. With 0, the attacker sends zeros.
+        /// Norm of the noise that disguises the attack, relative to the norm of the attacker's honest vector. With 0,
+        /// the attacker sends zeros.
         noise: f64,
     },
 }
@@ -117,7 +118,7 @@ impl Attack {
     }
 }
 
-/// Returns the table value of each class. The list is empty for labels without classes.
+/// Returns the text that represents each class in the label column. The list is empty for labels without classes.
 fn classes(label: &LabelSpec) -> Vec<String> {
     match &label.values {
         LabelValues::Binary { positive, negative } => {

@@ -12,7 +12,9 @@ use crate::draws::{shuffle, stream};
 /// Default fraction of an attacker's records that get a backdoor's trigger.
 const DEFAULT_POISONED_SHARE: f64 = 0.5;
 
-/// One `[[attacks]]` entry of a scenario file.
+/// One `[[attacks]]` entry of a scenario file. The attackers are given either as `share`, a fraction of the roster, or
+/// by name in `agencies`. `from` and `to` are the source and target class of label flipping. `AttackKind` describes the
+/// other fields.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AttackSection {

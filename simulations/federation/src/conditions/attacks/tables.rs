@@ -16,8 +16,9 @@ use crate::tables::data::DataDir;
 use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::{TextTable, add_line, cells};
 
-/// Poisons this run's generated tables. For a backdoor, also writes the test records of the other classes with the
-/// trigger and the target label. A model's accuracy on them is the attack's success rate.
+/// Poisons this run's generated tables. For a backdoor, also writes a copy of the test records that are not in the
+/// target class, with the trigger inserted and the target class as their label. A model's accuracy on them is the
+/// attack's success rate.
 ///
 /// # Errors
 /// If a table cannot be read or written.
@@ -78,7 +79,7 @@ impl Attack {
     }
 }
 
-/// Returns the records of the other classes as CSV, with the trigger and the target label.
+/// Returns the records that are not in class `target` as CSV, with the trigger inserted and `target` as their label.
 fn triggered_table(
     path: &Path,
     label: &LabelSpec,

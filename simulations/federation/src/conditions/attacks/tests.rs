@@ -19,6 +19,7 @@ fn attack(text: &str) -> Result<Attack, String> {
     section.resolve(&job(), 7)
 }
 
+/// Returns the vector that agency "south" (index 2 of 5) sends under the attack that the TOML `text` describes.
 fn vector_after(text: &str, vector: &[i64]) -> Vec<i64> {
     let (attack, mut vector) = (attack(text).unwrap(), vector.to_vec());
     assert_eq!(attack.poison_vector((5, 2), 1, 9, &mut vector), attack.agencies == [2]);
@@ -101,7 +102,7 @@ fn a_scaled_vector_replaces_the_model() {
 }
 
 #[test]
-fn signs_are_flipped_and_others_are_left_alone() {
+fn sign_flipping_changes_only_the_attackers_vector() {
     let flipped = vector_after("kind = \"flip-signs\"\nagencies = [\"south\"]", &[3, -4]);
     assert_eq!(flipped, [-3, 4]);
     let other = vector_after("kind = \"flip-signs\"\nagencies = [\"isle\"]", &[3, -4]);
@@ -124,7 +125,7 @@ fn a_free_rider_sends_zeros_or_noise_with_the_honest_vectors_norm() {
     );
     assert!(
         (dot(&disguised, &honest) / honest_norm_squared).abs() < 0.1,
-        "nothing of the honest vector is left"
+        "the noise must be uncorrelated with the honest vector"
     );
     let from_zero_vector =
         vector_after("kind = \"free-rider\"\nagencies = [\"south\"]\nnoise = 1.0", &[0; 3]);

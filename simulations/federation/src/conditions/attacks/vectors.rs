@@ -1,13 +1,14 @@
 //! Model poisoning: the vectors that attackers send instead of honest ones.
 //!
-//! The values are quantised integers at the plan's scale, before masking. No party can inspect a single vector, so they
-//! are bounded only by the integer range of secure aggregation.
+//! The values are quantised integers at the plan's scale, before masking. No party can inspect a single vector, so the
+//! values are bounded only by the integer range of secure aggregation.
 
 use super::{Attack, AttackKind};
 use crate::draws::{gaussian, stream};
 
 impl Attack {
-    /// Applies the attack to an agency's vector, and returns whether it applied.
+    /// Applies the attack to an agency's vector, and returns whether it applied. `agencies` is the roster's size, and
+    /// `agency` is an index into the roster.
     pub(crate) fn poison_vector(
         &self,
         (agencies, agency): (usize, usize),

@@ -53,7 +53,7 @@ pub fn read(folder: &Path, max_rounds: usize) -> Result<(usize, ClientStates), S
     Ok((0, ClientStates::new()))
 }
 
-/// Removes all files except the one for `rounds`.
+/// Removes all client state files except the one for `rounds`.
 pub fn remove_stale(folder: &Path, rounds: usize) {
     for (_, path) in files(folder).into_iter().filter(|(file_rounds, _)| *file_rounds != rounds) {
         // Ignore failures: leftover files only waste space.

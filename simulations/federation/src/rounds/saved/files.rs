@@ -23,15 +23,16 @@ const HEADER_BYTES: usize = 16;
 /// The data restored from an interrupted run.
 #[derive(Debug, Default)]
 pub struct RestoredRun {
+    /// Lines of the job log.
     pub lines: Vec<String>,
-    /// Milliseconds and sum of each round.
+    /// Each round's duration in milliseconds, and its sum.
     pub rounds: Vec<(f64, Vec<u8>)>,
     /// Client state after the last restored round; empty if the job has none.
     pub client_states: ClientStates,
     pub lengths: Lengths,
 }
 
-/// The valid lengths of the files.
+/// The lengths of the files up to the last complete round. `lines` counts the lines of the job log.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Lengths {
     pub lines: usize,

@@ -42,7 +42,7 @@ pub struct SavedRounds {
     lock: Option<File>,
     last_save: Option<Instant>,
     last_save_duration: Duration,
-    /// [`MIN_SAVE_INTERVAL`] and [`MIN_WORK_TO_SAVE_RATIO`].
+    /// [`MIN_SAVE_INTERVAL`] and [`MIN_WORK_TO_SAVE_RATIO`], stored in a field so that tests can lower them.
     save_thresholds: (Duration, u32),
 }
 
@@ -121,16 +121,16 @@ impl SavedRounds {
         }
     }
 
-    /// Returns the duration and sum of a restored round.
+    /// Returns the duration in milliseconds and the sum of a restored round.
     pub(super) fn round(&self, round: u32) -> Option<&(f64, Vec<u8>)> {
         self.restored.rounds.get(round as usize)
     }
 
-    /// Returns whether `record` is a prefix of the interrupted run's job log. The hash chain makes comparing the last
+    /// Returns whether `log_lines` is a prefix of the interrupted run's job log. The hash chain makes comparing the last
     /// line sufficient.
-    pub(super) fn matches_log(&self, record: &[String]) -> bool {
-        let at = record.len().checked_sub(1);
-        at.is_some_and(|at| self.restored.lines.get(at) == record.last())
+    pub(super) fn matches_log(&self, log_lines: &[String]) -> bool {
+        let at = log_lines.len().checked_sub(1);
+        at.is_some_and(|at| self.restored.lines.get(at) == log_lines.last())
     }
 
     /// Resumes after the restored rounds, and returns the agencies' client state at that point.
@@ -144,8 +144,8 @@ impl SavedRounds {
         self.restored = RestoredRun::default();
     }
 
-    /// Returns whether to save now. After the last round the cost of saving is ignored, because evaluation may take
-    /// longer than training.
+    /// Returns whether to save now. After the last round the cost of saving is ignored, because the evaluation that
+    /// follows may take longer than training, and interrupting it should lose no rounds.
     pub(super) fn is_due(&self, is_last_round: bool) -> bool {
         let elapsed = self.last_save.map(|last| last.elapsed()).unwrap_or_default();
         let (min_interval, work_to_save_ratio) = self.save_thresholds;

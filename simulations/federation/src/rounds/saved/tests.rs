@@ -11,8 +11,8 @@ use crate::rounds::fixtures::Toy;
 use crate::rounds::run_resumable;
 use crate::trainers::TrainerKind;
 
-/// Returns the toy scenario with seven rounds. Two agencies crash in the second round, which leaves it too few
-/// survivors. Another crashes in the third round and returns for the fifth.
+/// Returns the toy scenario with one statistics round and six training rounds. Two agencies crash in the second round,
+/// which leaves that round with too few survivors. Another crashes in the third round and returns for the fifth.
 fn toy() -> (Toy, tempfile::TempDir) {
     let (mut scenario, folder) = (Toy::load(), tempfile::tempdir().unwrap());
     scenario.job.training.rounds = 6;
@@ -28,7 +28,7 @@ fn toy() -> (Toy, tempfile::TempDir) {
 }
 
 /// Runs the scenario and saves its rounds in `save_dir`. `on_round` may inspect or copy the saved files after each
-/// round.
+/// round. Returns the evidence and the message on resuming or restarting, if any.
 fn run(
     scenario: &Toy,
     data: &Path,
@@ -62,7 +62,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Interrupts a run after each round and resumes it.
+/// Interrupts a run after each round and resumes it. Returns the evidence of the uninterrupted run and the message of
+/// each resumed run.
 fn assert_resumes_after_every_round(
     scenario: &Toy,
     folder: &tempfile::TempDir,

@@ -99,8 +99,8 @@ impl Agency {
     fn fill_noise_pool(&mut self, operation: &OperationPlan) {
         let parameters = operation.release().map(|release| &release.parameters);
         let required_calibration = parameters.map(|p| (operation.operation, p.min_survivors));
-        if self.noise_pool.map(|(purpose, _)| purpose) != required_calibration {
-            self.noise_pool = required_calibration.map(|purpose| (purpose, self.draw()));
+        if self.noise_pool.map(|(calibration, _)| calibration) != required_calibration {
+            self.noise_pool = required_calibration.map(|calibration| (calibration, self.draw()));
         }
         if let Some(parameters) = parameters.filter(|p| p.fallback_survivors.is_some()) {
             self.last_survivors = parameters.min_survivors;

@@ -5,7 +5,8 @@ use crate::conditions::Fault;
 /// The state of a scenario's scheduled crashes and restarts.
 pub struct Faults {
     all: Vec<ScheduledFault>,
-    /// Rounds that would have run while the job waited for its agencies.
+    /// Time that the job has spent waiting for crashed agencies, counted in rounds. It counts towards their scheduled
+    /// restart.
     waited_rounds: u32,
 }
 
@@ -50,11 +51,11 @@ impl Faults {
         let due = |fault: &&mut ScheduledFault| {
             fault.stage == Stage::Pending && round >= fault.from && cohort.contains(&fault.agency)
         };
-        let dying = self.all.iter_mut().filter(due).map(|fault| {
+        let crashing = self.all.iter_mut().filter(due).map(|fault| {
             fault.stage = Stage::Down;
             fault.agency
         });
-        dying.collect()
+        crashing.collect()
     }
 
     /// Counts one round's time spent waiting for crashed agencies.

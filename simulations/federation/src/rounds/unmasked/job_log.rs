@@ -46,7 +46,7 @@ impl JobLog {
         self.attempts
     }
 
-    /// Appends the final entry, and returns the total number of attempts.
+    /// Appends the final entry, and returns the number of attempts that may have been charged to the privacy budget.
     pub fn end(&mut self, rounds: u32, reason: &str) -> Result<u32, SimulationError> {
         let attempts = self.attempts;
         let body =

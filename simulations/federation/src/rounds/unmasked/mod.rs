@@ -312,7 +312,8 @@ impl<'a> Federation<'a> {
         Ok(())
     }
 
-    /// Aborts an attempt with too few survivors.
+    /// Aborts an attempt with too few survivors. `upload_granted` is whether the aggregator had permitted uploads,
+    /// after which the attempt is charged to the privacy budgets.
     fn abort_attempt(
         &mut self,
         (kind, upload_granted): (AttemptKind, bool),
@@ -350,6 +351,8 @@ impl<'a> Federation<'a> {
     fn end(mut self) -> Result<Outcome, SimulationError> {
         let job = self.job.job();
         let plan = job.plan();
+        // These reasons go into the signed job log, so their wording is fixed. The first means that the fairness
+        // verdict made the attribution rounds unnecessary, and the second means early stopping.
         let reason = if plan.is_ended_by_fairness_verdict(&self.state) {
             "the verdict on fairness left no gap to explain"
         } else if plan.stops_early(&self.state) {
@@ -373,7 +376,8 @@ impl<'a> Federation<'a> {
     }
 }
 
-/// Returns the members of `all` that are not in `sorted_excluded`. Both lists may have many thousands of entries.
+/// Returns the members of `all` that are not in `sorted_excluded`. Uses binary search, because both lists may have many
+/// thousands of entries.
 fn without(all: &[usize], sorted_excluded: &[usize]) -> Vec<usize> {
     all.iter().copied().filter(|i| sorted_excluded.binary_search(i).is_err()).collect()
 }

@@ -29,6 +29,7 @@ pub struct Task {
 pub struct AttemptInputs<'a> {
     pub job: &'a UnmaskedJob,
     pub state: &'a ModelState,
+    /// The hash of `state`.
     pub hash: &'a Digest,
     pub operation: &'a OperationPlan,
     pub setup: &'a Setup<'a>,
@@ -113,6 +114,7 @@ impl Workers {
 }
 
 impl Worker {
+    /// Adds one agency's vector to this worker's sum for the agency's group. Returns its new client state, if any.
     fn compute(
         &mut self,
         inputs: &AttemptInputs<'_>,

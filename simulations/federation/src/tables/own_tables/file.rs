@@ -89,10 +89,10 @@ impl TableFile {
     /// Returns whether the mapping changes any cell or filters rows.
     pub(crate) fn has_mapping_rules(&self) -> bool {
         let mapping = &self.mapping;
-        let (plain, has_derived_columns) =
+        let (has_no_formats, has_derived_columns) =
             (mapping.column_formats().is_empty(), mapping.columns().next().is_some());
         let has_rules =
-            !plain || has_derived_columns || mapping.has_row_filter() || mapping.has_time_zone();
+            !has_no_formats || has_derived_columns || mapping.has_row_filter() || mapping.has_time_zone();
         has_rules || !mapping.missing().is_empty()
     }
 
@@ -101,7 +101,7 @@ impl TableFile {
         &self.path
     }
 
-    /// Returns whether the file can be read correctly without any setting.
+    /// Returns whether the file is uncompressed CSV that can be read correctly without any setting.
     pub(crate) fn is_plain(&self) -> bool {
         self.is_plain
     }
@@ -171,7 +171,7 @@ impl TableFile {
     }
 }
 
-/// Infers the format from a path. A folder without Parquet files holds documents.
+/// Infers the format from a path. A folder without Parquet files is read as a collection of text documents.
 pub(super) fn format_of(path: &Path) -> Format {
     if path.is_dir() && source::parquet_parts(path).is_empty() {
         Format::Texts

@@ -1,7 +1,8 @@
-//! A user-supplied folder of tables: `<agency>/train.csv` for each agency and `test.csv`, or the same as Parquet,
-//! each in one file or a folder of several. A folder without `test.csv` may have `<agency>/<dataset>.csv` instead.
+//! A user-supplied folder of tables: `<agency>/train.csv` for each agency and `test.csv`, or the same tables in Parquet
+//! format, each as one file or a folder of several. A folder without `test.csv` may have `<agency>/<dataset>.csv`
+//! instead.
 //!
-//! Simulations read plain CSV. Tables in other formats are copied into it first.
+//! Simulations read plain CSV. Tables in other formats are first converted to CSV copies.
 
 use std::fs::File;
 use std::io;
@@ -140,7 +141,8 @@ impl OwnTables {
         Ok(to)
     }
 
-    /// Returns the error in the original tables, for when their copies cannot be used.
+    /// Returns the first error in the original tables. Use this if their copies fail to load, so that the message
+    /// refers to the user's own file and line numbers.
     pub fn find_error(
         &self,
         agencies: &[String],

@@ -12,8 +12,9 @@ const PLAIN_EXTENSIONS: [&str; 8] =
 /// Extensions of workbooks and of fixed-width text.
 const OTHER_EXTENSIONS: [&str; 5] = ["xlsx", "xlsm", "dat", "asc", "fwf"];
 
-/// Returns a path's priority as a table, from 0 (best) for a plain table, or `None` if the path is not a table. A file
-/// that was unpacked, exported or converted ranks before its original, so both can stay in one folder.
+/// Returns a path's priority as a table, or `None` if the path is not a table. It is 0 (best) for a plain table, 1 for
+/// a compressed file, workbook or fixed-width text, and 2 for a file of a statistics program. A file that was unpacked,
+/// exported or converted ranks before its original, so both can stay in one folder.
 fn rank(path: &Path) -> Option<u8> {
     if !path.is_file() {
         return (!parquet_parts(path).is_empty()).then_some(0);

@@ -117,8 +117,8 @@ impl TableFormat {
         (!section.is_empty()).then(|| toml::to_string(&nested(section)).unwrap_or_default())
     }
 
-    /// Returns the formats to try, in order, for a new table that is used with a run's model. Missing-value codes, the
-    /// time zone and derived columns come from `run_format` unless these settings override them. The run's other
+    /// Returns the formats to try, in order, for a new table that is used with a run's model. Derived columns come from
+    /// `run_format`. So do missing-value codes and the time zone, unless these settings override them. The run's other
     /// settings are only a fallback.
     pub fn candidates_from_run(&self, run_format: &Self) -> [Self; 3] {
         let missing = if self.missing.is_empty() { &run_format.missing } else { &self.missing };
@@ -140,7 +140,7 @@ impl TableFormat {
         [with_derived, with_run_settings, without_derived]
     }
 
-    /// Converts the settings to an agency's mapping, and appends the detected settings `found`.
+    /// Converts the settings to an agency's mapping, and appends `found`, the detected settings as TOML text.
     fn mapping(&self, found: &str) -> Result<Mapping, MappingError> {
         let (missing, columns) =
             (Value::from(self.missing.clone()), Value::Table(self.columns.clone()));
@@ -161,7 +161,7 @@ impl TableFormat {
     /// Describes a file by these settings alone, before its format is detected.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// If the file cannot be read.
     pub(crate) fn file_from_settings(&self, path: &Path) -> Result<TableFile, SimulationError> {
         let mapping =
             self.mapping("").map_err(|e| TableFile::plain(path).explain_error(&e.into()))?;
@@ -180,8 +180,8 @@ impl TableFormat {
         }
         read_options.part = Part { sheet, member, layout, lines_above };
         // All agencies share these settings, so ignore the encoding for a file that is valid UTF-8.
-        let is_text = read_options.encoding.is_some() && path.is_file();
-        if is_text {
+        let has_encoding_setting = read_options.encoding.is_some() && path.is_file();
+        if has_encoding_setting {
             let file = open_unpacked(path, &read_options.part);
             let file = file.map_err(|error| TableFile::plain(path).explain_error(&error))?;
             if is_utf8(file.bytes).map_err(SimulationError::io(path))? {
@@ -194,7 +194,7 @@ impl TableFormat {
     /// Detects a file's format for a job with these numeric columns, by inspecting all of their cells.
     ///
     /// # Errors
-    /// If it cannot be read, or its numbers are ambiguous.
+    /// If the file cannot be read, or its numbers are ambiguous.
     pub fn detect_file_format(
         &self,
         path: &Path,
@@ -287,8 +287,9 @@ impl TableFormat {
     }
 }
 
-/// Returns the columns from which the number format of `wanted_columns` is inferred. These are all columns of the file
-/// unless it is comma-separated, where `"1,5"` may be a list of two codes instead of a decimal number.
+/// Returns the columns from which the number format of `wanted_columns` is inferred. If the file's delimiter is not a
+/// comma, these are all of its columns. In any other file only `wanted_columns` are used, because `"1,5"` in another
+/// column may be a list of two codes instead of a decimal number.
 pub(crate) fn columns_to_survey(table: &dyn Table, wanted_columns: &[String]) -> Vec<String> {
     let separator = table.notes().dialect.and_then(|form| form.delimiter);
     let (mut names, mut others) = (wanted_columns.to_vec(), Vec::new());

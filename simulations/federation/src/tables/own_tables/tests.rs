@@ -11,7 +11,7 @@ use tributary_job::spec::LabelSpec;
 use super::*;
 use crate::tables::data::DataDir;
 
-/// A table in plain CSV.
+/// A table in plain CSV. Its German column names mean size, city, number, event and days.
 const PLAIN: &str = "größe,stadt,zahl,ereignis,tage\n12.5,Köln,1204,TRUE,3.5\n7,Ulm,950,FALSE,11\n\
                      0.5,,2100,TRUE,0.25\n";
 
@@ -71,7 +71,8 @@ fn folder(root: &Path, extension: &str, content: &[u8], settings: &str) -> OwnTa
     OwnTables::new(root.to_owned(), format)
 }
 
-/// Returns an agency's converted table as UTF-8, or the error.
+/// Returns an agency's table after any conversion, or the error. The text is empty if the table was used in place and
+/// is not UTF-8.
 fn read(extension: &str, content: &[u8], settings: &str) -> Result<String, String> {
     let (dir, job) = (tempfile::tempdir().unwrap(), job());
     let user_tables = folder(&dir.path().join("own"), extension, content, settings);
@@ -103,7 +104,7 @@ fn exports_of_different_programs_convert_to_the_same_csv() {
     ] {
         assert_eq!(read("csv", &content, settings).as_deref(), Ok(PLAIN), "{name}");
     }
-    // These files are read without conversion.
+    // These files are read without conversion. The second stays UTF-16, so `read` returns an empty text for it.
     assert_eq!(read("csv", PLAIN.as_bytes(), "").as_deref(), Ok(PLAIN));
     assert_eq!(read("csv", &to_utf16(&spreadsheet_export("\t", ".", "")), "").as_deref(), Ok(""));
 }
@@ -166,6 +167,7 @@ fn settings_resolve_formats_that_cannot_be_detected() {
 
 #[test]
 fn row_filters_and_derived_columns_work_as_in_mappings() {
+    // `geboren` is the date of birth, and `besuch` is the date of the visit.
     let table = "größe,stadt,geboren,besuch,ereignis,tage\n12.5,Köln,31.1.1980,1.2.2024,TRUE,3.5\n\
                  7,Ulm,1.2.1990,31.1.2024,FALSE,11\n1,Ulm,1.2.1990,1.2.2024,,2\n";
     let (age, row_filter) = (
