@@ -138,9 +138,9 @@ mod tests {
 
     #[test]
     fn a_demo_needs_three_to_ten_agencies() {
-        for (count, fits) in [("2", false), ("3", true), ("10", true), ("11", false)] {
+        for (count, is_valid) in [("2", false), ("3", true), ("10", true), ("11", false)] {
             let parsed = Cli::try_parse_from(["xtask", "demo", "--agencies", count]);
-            assert_eq!(parsed.is_ok(), fits, "{count} agencies");
+            assert_eq!(parsed.is_ok(), is_valid, "{count} agencies");
         }
     }
 }

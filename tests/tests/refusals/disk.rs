@@ -47,8 +47,8 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
     };
     disk.fill();
     let log = wait_for_pause(&mut federation.aggregator, 1);
-    let folder = format!("state database in {}", dir.display());
-    assert!(log.contains(&folder) && log.contains("Free disk space"), "{log}");
+    let database_location = format!("state database in {}", dir.display());
+    assert!(log.contains(&database_location) && log.contains("Free disk space"), "{log}");
     assert!(
         !log.contains("backup"),
         "a full disk must not lead to advice to restore a backup: {log}"
@@ -82,7 +82,7 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
         |s: &serde_json::Value| s["reason"].as_str().is_some_and(|r| !r.is_empty());
     federation.aggregator.wait_until(&job, "over", SHORT_TIMEOUT, has_end_reason);
     let evidence = federation.evidence(&job);
-    assert!(evidence.rounds.len() as u64 >= round + 3, "no certified round was lost");
+    assert!(evidence.rounds.len() as u64 >= round + 3, "no certified round may be lost");
 }
 
 /// A database trigger simulates a write failure that affects only one job.

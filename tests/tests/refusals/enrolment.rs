@@ -22,8 +22,8 @@ fn only_a_fresh_token_of_this_aggregator_enrols() {
     second.try_enrol(&url, &token[..token.len() - 3]).refused(&["damaged", "copy it again"]);
     second.try_enrol(&url, "hunter2").refused(&["trb1_"]);
 
-    // Another aggregator's token pins another authority. The node detects this before sending the token, which
-    // therefore stays valid.
+    // Another aggregator's token pins another certificate authority. The node detects this before sending the token,
+    // which therefore stays valid.
     let other_root = tempfile::tempdir().unwrap();
     let mut other = Aggregator::init(other_root.path());
     other.serve();
@@ -62,6 +62,7 @@ fn enrolment_detects_the_portal_port_and_protects_the_proxy_password() {
         .try_enrol(&format!("https://{portal_address}"), &token)
         .refused(&["port serves web pages", "7443"]);
 
+    // The credentials are `user:pass` in Base64. Enrolment stores them in `node.toml`, so only its owner may read it.
     let proxy = LossyRelay::proxy(ProxyRule { authorization: Some("Basic dXNlcjpwYXNz".into()) });
     let (proxy_url, token_file) =
         (format!("http://user:pass@{}", proxy.address()), root.path().join("token"));
@@ -91,20 +92,21 @@ fn check_rerun_changes_only_settings(aggregator: &Aggregator, node: &Node, root:
     let path = file.to_str().unwrap();
     let read = |dir: &Path, name: &str| fs::read_to_string(dir.join(name)).unwrap();
     let url = aggregator.url();
+    // The token file does not exist, because an enrolled node needs no token.
     let enrol = ["enrol", "--aggregator", &url, "--token-file", "gone", "--settings", path];
     let before = contents(node.dir());
-    for (wrong, word) in [("thread = 1", "thread"), ("agency = \"south\"", "enrolment")] {
-        fs::write(&file, wrong).unwrap();
-        node.call(&enrol).refused(&[path, word]);
+    for (invalid_settings, expected_word) in [("thread = 1", "thread"), ("agency = \"south\"", "enrolment")] {
+        fs::write(&file, invalid_settings).unwrap();
+        node.call(&enrol).refused(&[path, expected_word]);
         // The settings are validated before the token.
-        Node::new("unborn", root).call(&enrol).refused(&[path, word]);
+        Node::new("unenrolled", root).call(&enrol).refused(&[path, expected_word]);
         assert_eq!(contents(node.dir()), before);
     }
-    let keys = node.call(&["fingerprint"]).ok();
+    let fingerprints = node.call(&["fingerprint"]).ok();
     fs::write(&file, "threads = 3").unwrap();
     node.call(&enrol).ok();
     assert!(read(node.dir(), "node.toml").ends_with("threads = 3"));
-    assert_eq!(node.call(&["fingerprint"]).ok(), keys);
+    assert_eq!(node.call(&["fingerprint"]).ok(), fingerprints);
 
     let (dir, init) = (aggregator.dir(), ["init", "--settings", path]);
     let (old, key) = (read(dir, "aggregator.toml"), read(dir, "ca-key.pem"));

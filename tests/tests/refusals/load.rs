@@ -1,5 +1,5 @@
-//! Tests of overload by unauthenticated clients and by a member: idle and slow connections, random bytes and floods of
-//! frames. The job must continue, and the aggregator's memory must stay bounded.
+//! Tests of overload by unauthenticated clients and by an enrolled agency: idle and slow connections, random bytes and
+//! floods of frames. The job must continue, and the aggregator's memory must stay bounded.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -76,7 +76,7 @@ fn random_bytes_on_the_port_do_not_disturb_a_job() {
     let job = federation.aggregator.submit(&federation.job(20));
     federation.aggregator.wait_for_round(&job, 2);
     // Send deterministic pseudorandom bytes: alone, after a TLS record header, and after a plaintext HTTP/2 preface.
-    // A xorshift64 generator with an arbitrary seed.
+    // They come from a xorshift64 generator with an arbitrary seed.
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next_random = || {
         state ^= state << 13;

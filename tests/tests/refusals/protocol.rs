@@ -1,4 +1,4 @@
-//! Tests that a member that violates the protocol is disconnected and reported, while the others continue.
+//! Tests that an agency that violates the protocol is disconnected and reported, while the others continue.
 
 use tributary_tests::session::{RawSession, hello};
 use tributary_tests::{Federation, SHORT_TIMEOUT};

@@ -81,7 +81,7 @@ fn invalid_cell_is_reported_only_at_its_own_agency() {
     south.wait_for_log("dataset check", SHORT_TIMEOUT);
     assert!(!south.log().contains("cold"), "the log must not contain data values");
     let north = federation.node("north").process().log();
-    assert!(!north.contains("left out"), "{north}");
+    assert!(!north.contains("left out") && !north.contains("unusable rows or cells"), "{north}");
 }
 
 #[test]

@@ -111,6 +111,7 @@ fn stale_aggregator_backup_pauses_the_job_without_repeating_a_release() {
     let newest = save_database(&federation);
 
     let output = restore(&federation.aggregator, &file);
+    // " at 20" matches the start of the year in the backup's timestamp.
     for words in [" at 20", "In that case it waits", "or cancel it"] {
         assert!(output.contains(words), "{output}");
     }
@@ -118,7 +119,7 @@ fn stale_aggregator_backup_pauses_the_job_without_repeating_a_release() {
     let is_paused = |s: &serde_json::Value| {
         s["step"].as_str().is_some_and(|step| step.contains("restored from a backup"))
     };
-    federation.aggregator.wait_until(&job, "held", SHORT_TIMEOUT, is_paused);
+    federation.aggregator.wait_until(&job, "paused", SHORT_TIMEOUT, is_paused);
     let status = federation.aggregator.status(&job);
     let reason = status["step"].as_str().unwrap();
     for words in [
@@ -144,7 +145,7 @@ fn stale_aggregator_backup_pauses_the_job_without_repeating_a_release() {
     federation.aggregator.kill();
     restore(&federation.aggregator, &file);
     federation.aggregator.serve();
-    federation.aggregator.wait_until(&job, "held", SHORT_TIMEOUT, is_paused);
+    federation.aggregator.wait_until(&job, "paused", SHORT_TIMEOUT, is_paused);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_failed(&job);
     for node in &federation.nodes {
@@ -159,7 +160,8 @@ fn stale_aggregator_backup_pauses_the_job_without_repeating_a_release() {
     let output = checkpoint_check.refused(&["the aggregator signed"]);
     assert!(output.contains("truncated") || output.contains("rewritten"), "{output}");
     let complete_evidence = federation.export(&next);
-    // Wait for three rounds and the end of the job, which the aggregator records before the agencies learn of it.
+    // There is one checkpoint for each of the three rounds and one for the end of the job. Poll for them, because the
+    // aggregator records the end before the agencies learn of it.
     let deadline = Instant::now() + SHORT_TIMEOUT;
     loop {
         let args = ["job", "checkpoints", "--evidence", complete_evidence.to_str().unwrap()];
@@ -196,7 +198,7 @@ fn node_restored_with_its_newest_ledger_repeats_no_release() {
     assert!(!dir.exists());
     let output = isle.call(&[&restore[..], &["--book", &ledger_export]].concat()).ok();
     assert!(output.contains("the job in progress was ended here"), "{output}");
-    assert!(output.contains(" at 20"), "the backup has a date: {output}");
+    assert!(output.contains(" at 20"), "the output must give the backup's date: {output}");
     fs::copy(Path::new(&lost).join("toy.csv"), dir.join("toy.csv")).unwrap();
     assert_eq!(isle.charges(), charges_before);
     isle.serve();
@@ -250,6 +252,7 @@ fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
     let isle = federation.node("isle");
     isle.process().wait_for_log("has seen a budget ledger of this agency with", SHORT_TIMEOUT);
     isle.terminate();
+    // The key `_book` describes the budget ledger itself, not a dataset.
     let head = isle.budget("_book")["head"].as_str().unwrap().to_owned();
     isle.call(&["budget", "recover", "--accept-head", &head]).ok();
     isle.serve();

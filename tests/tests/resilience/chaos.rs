@@ -1,4 +1,4 @@
-//! `cargo xtask chaos`, shortened: processes of a real federation are killed over and over.
+//! A short run of `cargo xtask chaos`, which repeatedly kills the processes of a real federation.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 

@@ -1,6 +1,6 @@
-//! Clocks that jump while a job runs, at a node and at the aggregator: forwards and far back. Nothing is
-//! lost or charged twice, and log timestamps never decrease. Needs libfaketime (the package `faketime`) and is
-//! skipped without it.
+//! Tests of clocks that jump forwards and backwards at a node and at the aggregator while a job runs. No round is lost
+//! or charged twice, and log timestamps never decrease. Needs libfaketime (the package `faketime`) and is skipped
+//! without it.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 

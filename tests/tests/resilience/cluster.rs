@@ -29,6 +29,7 @@ impl TestCluster {
     fn start() -> Option<Self> {
         let (postgres, root) = (Postgres::start().unwrap()?, tempfile::tempdir().unwrap());
         let (programs, folders) = (binaries::folder(), (root.path(), &*root.path().join("logs")));
+        // Start two processes without extra settings.
         let mut federation = Federation::cluster(&programs, folders, postgres, (2, "")).unwrap();
         let file = root.path().join("toy.csv");
         fs::write(&file, table::table(1, 200)).unwrap();
@@ -51,7 +52,7 @@ impl TestCluster {
     /// Waits until the job has completed two more rounds or is done.
     fn wait_for_progress(&self, job: &str) {
         let before = self.federation.status(job).unwrap().round;
-        eventually("the job goes on", LONG_TIMEOUT, || {
+        eventually("the job makes progress", LONG_TIMEOUT, || {
             std::thread::sleep(Duration::from_millis(200));
             let status = self.federation.status(job).unwrap();
             assert!(
@@ -59,8 +60,8 @@ impl TestCluster {
                 "{status:?}{}",
                 self.logs()
             );
-            let is_satisfied = status.round > before + 1 || status.state == State::Done;
-            if is_satisfied { Ok(()) } else { Err(format!("{status:?}{}", self.logs())) }
+            let has_progressed = status.round > before + 1 || status.state == State::Done;
+            if has_progressed { Ok(()) } else { Err(format!("{status:?}{}", self.logs())) }
         });
     }
 
@@ -73,12 +74,12 @@ impl TestCluster {
         let (aggregator, out) = (&self.federation.aggregator, self.root.path().join(job));
         // The job may already have ended.
         let _ = aggregator.call(&["job", "cancel", job]);
-        let ended = format!("\"job\":\"{job}\"");
+        let job_field = format!("\"job\":\"{job}\"");
         eventually("the job's end is in the audit log", LONG_TIMEOUT, || {
             let audit_log = aggregator.call(&["audit", "export"]).unwrap();
-            let is_satisfied =
-                audit_log.lines().any(|line| line.contains("job-ended") && line.contains(&ended));
-            if is_satisfied { Ok(()) } else { Err(audit_log) }
+            let has_ended =
+                audit_log.lines().any(|line| line.contains("job-ended") && line.contains(&job_field));
+            if has_ended { Ok(()) } else { Err(audit_log) }
         });
         aggregator.export(job, &out).unwrap();
         let mut verify = Command::new(binaries::path(Program::Simulate));

@@ -1,4 +1,5 @@
-//! Two jobs of which only one fits the budget, approved in opposite orders at real nodes.
+//! Tests two jobs that fit the privacy budget separately but not together, and that agencies approve in opposite
+//! orders.
 
 #![allow(clippy::unwrap_used)]
 
@@ -18,15 +19,15 @@ fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
     let job = Job { epsilon: "3.5".into(), ..federation.job(2) };
     let [one, other] = [(); 2].map(|()| aggregator.submit(&job));
     // Jobs submitted in the same second are ordered by hash.
-    let hash = |job: &str| {
+    let time_and_hash = |job: &str| {
         let status =
             aggregator.wait_until(job, "offered", SHORT_TIMEOUT, |s| s["hash"].is_string());
         (status["submitted_at"].to_string(), status["hash"].as_str().unwrap().to_owned())
     };
-    let (older, younger) = if hash(&one) < hash(&other) { (one, other) } else { (other, one) };
+    let (older, younger) = if time_and_hash(&one) < time_and_hash(&other) { (one, other) } else { (other, one) };
     let approve = |agency: usize, job: &str| {
-        let (node, hash) = (&nodes[agency], hash(job).1);
-        eventually("the request is there", SHORT_TIMEOUT, || {
+        let (node, hash) = (&nodes[agency], time_and_hash(job).1);
+        eventually("the node lists the approval request", SHORT_TIMEOUT, || {
             let all = node.call(&["requests", "list", "--json"]).ok();
             if all.contains(&hash) { Ok(()) } else { Err(all) }
         });
@@ -49,6 +50,7 @@ fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
 
     aggregator.wait_until_done(&older);
     assert!(aggregator.wait_until_failed(&younger).contains("budget-spent"));
+    // East reserved budget for the younger job, freed it, and then reserved budget for the older job.
     let kinds: Vec<String> =
         nodes[1].ledger_entries().into_iter().map(|entry| entry.kind).collect();
     assert_eq!(kinds[1..4], ["budget-granted", "budget-released", "budget-granted"]);

@@ -27,6 +27,7 @@ fn killed_node_is_logged_as_a_dropout_and_rejoins() {
     for _ in 0..8 {
         let round = kill_node_during_round(&mut federation, &job);
         let missed_rounds = federation.evidence(&job).rounds_without("west");
+        // `true` means that the agency was invited to that round, so it is a dropout.
         is_dropout_logged = missed_rounds.contains(&(round, true));
         assert!(
             is_dropout_logged || missed_rounds.iter().any(|(r, _)| *r == round + 1),

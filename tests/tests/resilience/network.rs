@@ -32,16 +32,15 @@ fn interrupted_upload_resumes_at_the_next_chunk() {
     let (mut federation, relays) = federation_with_relays(&["isle"]);
     federation.serve_nodes();
     let mut job = federation.job(3);
-    // Nearly 300,000 parameters: five chunks, almost a megabyte.
+    // The model has nearly 300,000 parameters, so an upload takes five chunks and almost a megabyte.
     job.hidden = "[40000]".into();
     let job = federation.aggregator.submit(&job);
     federation.aggregator.wait_for_round(&job, 1);
     relays[0].cut_after(500_000);
     federation.aggregator.wait_until_done(&job);
     let log = federation.aggregator.process().log();
-    let at = log.split("isle has reconnected; its upload resumes at chunk ").nth(1);
-    let chunk: u32 = at
-        .expect(&log)
+    let log_rest = log.split("isle has reconnected; its upload resumes at chunk ").nth(1);
+    let chunk: u32 = log_rest.expect(&log)
         .chars()
         .take_while(char::is_ascii_digit)
         .collect::<String>()
@@ -54,7 +53,7 @@ fn interrupted_upload_resumes_at_the_next_chunk() {
     assert_eq!(relays[0].connections(), 2, "the node must reconnect exactly once");
     let evidence = federation.evidence(&job);
     assert_eq!(evidence.rounds_without("isle"), [], "isle must not miss any round");
-    assert!(evidence.rounds.iter().all(|r| r.attempt == 0), "no attempt was lost");
+    assert!(evidence.rounds.iter().all(|r| r.attempt == 0), "no attempt may fail");
     expect_one_charge_per_round(federation.node("isle"), evidence.rounds.len());
 }
 
@@ -143,6 +142,7 @@ fn an_agency_behind_a_proxy_takes_part_and_a_wrong_password_is_named() {
 fn user_commands_and_renewals_honour_proxy_variables() {
     let federation = Federation::enrolled(&["north"]);
     let proxy = LossyRelay::proxy(ProxyRule { authorization: None });
+    // Runs the command with the proxy's URL in `variable`, and returns the number of proxy requests so far.
     let run = |command: &mut Command, variable: &str, no_proxy: &str| {
         for name in ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "no_proxy"] {
             command.env_remove(name);

@@ -16,7 +16,8 @@ use tributary_tests::{Aggregator, Federation, Outcome};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
-/// Runs a command whose words are separated by blanks. `@` stands for the folder that holds the data directory.
+/// Runs an aggregator command whose arguments are separated by spaces. `@` is replaced by the parent of the data
+/// directory.
 fn run(aggregator: &Aggregator, line: &str) -> Outcome {
     let root = aggregator.dir().parent().unwrap().to_str().unwrap();
     let words: Vec<String> = line.split(' ').map(|word| word.replace('@', root)).collect();
@@ -103,7 +104,7 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
     let lost = find_object(aggregator.dir(), &sum);
     fs::remove_file(&lost).unwrap();
     aggregator.serve();
-    aggregator.wait_until(&damaged, "marked", tributary_tests::SHORT_TIMEOUT, |status| {
+    aggregator.wait_until(&damaged, "marked as having a lost object", tributary_tests::SHORT_TIMEOUT, |status| {
         status["lost_objects"][0] == "sum of round 1"
     });
     expect_words("status", &run(aggregator, "status").ok(), &[&format!("{damaged} has 1 lost")]);

@@ -27,17 +27,17 @@ fn set_aggregator_urls(federation: &mut Federation, addresses: [String; 2]) {
 
 /// Runs the commands of the guide's first code block at the agency `isle`.
 fn follow_guide(federation: &mut Federation) {
-    let files = federation.root().to_owned();
-    fs::write(files.join("visits-2027.csv"), table(20, 300)).unwrap();
-    fs::write(files.join("returns-2027.csv"), table(21, 200)).unwrap();
-    fs::write(files.join("mapping.toml"), "missing = [\"NA\"]\n").unwrap();
-    fs::write(files.join("card.toml"), CARD).unwrap();
+    let work_dir = federation.root().to_owned();
+    fs::write(work_dir.join("visits-2027.csv"), table(20, 300)).unwrap();
+    fs::write(work_dir.join("returns-2027.csv"), table(21, 200)).unwrap();
+    fs::write(work_dir.join("mapping.toml"), "missing = [\"NA\"]\n").unwrap();
+    fs::write(work_dir.join("card.toml"), CARD).unwrap();
     let page = tributary_tests::root().join("docs/agency/running.md");
     let page = fs::read_to_string(page).unwrap();
-    let fence = page.split("```sh\n").nth(1).unwrap().split("```").next().unwrap();
-    let fence = fence.replace("/srv/data", ".").replace("tributary ", "\"$TRIBUTARY\" ");
+    let script = page.split("```sh\n").nth(1).unwrap().split("```").next().unwrap();
+    let script = script.replace("/srv/data", ".").replace("tributary ", "\"$TRIBUTARY\" ");
     let mut command = Command::new("bash");
-    command.args(["-euc", &fence]).current_dir(files);
+    command.args(["-euc", &script]).current_dir(work_dir);
     command.env("TRIBUTARY", binaries::path(Program::Tributary));
     call(command.env("TRIBUTARY_NODE_DIR", federation.node("isle").dir())).ok();
 }
@@ -63,7 +63,7 @@ fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
 
     let evidence = federation.evidence(&job);
     assert_eq!(evidence.rounds_without("isle"), []);
-    assert!(evidence.rounds.iter().all(|round| round.attempt == 0), "no attempt was lost");
+    assert!(evidence.rounds.iter().all(|round| round.attempt == 0), "no attempt may fail");
     let isle = federation.node("isle");
     assert!(isle.charges().iter().all(|(_, _, attempt)| *attempt == 0));
     assert_eq!(isle.budget("visits-2027")["limit"], 3.0);

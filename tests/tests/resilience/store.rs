@@ -14,7 +14,7 @@ use tributary_tests::{Aggregator, Federation, SHORT_TIMEOUT};
 const PASSWORD: &str = "not-for-any-log";
 
 /// Returns the guide's code blocks in the given language.
-fn fences(language: &str) -> Vec<String> {
+fn guide_code_blocks(language: &str) -> Vec<String> {
     let page = tributary_tests::root().join("docs/central/store.md");
     let page = fs::read_to_string(page).unwrap();
     let begin = format!("```{language}\n");
@@ -26,7 +26,7 @@ fn fences(language: &str) -> Vec<String> {
 fn configure_postgres_per_guide(postgres: &Postgres, dir: &Path) -> String {
     let self_signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let port = free_address().unwrap().port();
-    for statement in fences("sql")[0].replace("'PASSWORD'", &format!("'{PASSWORD}'")).lines() {
+    for statement in guide_code_blocks("sql")[0].replace("'PASSWORD'", &format!("'{PASSWORD}'")).lines() {
         postgres.sql("postgres", statement).unwrap();
     }
     postgres.stop().unwrap();
@@ -44,7 +44,7 @@ fn configure_postgres_per_guide(postgres: &Postgres, dir: &Path) -> String {
     postgres.resume().unwrap();
     tributary_files::save(&dir.join("postgres-password"), PASSWORD.as_bytes(), true).unwrap();
     fs::write(dir.join("postgres-ca.pem"), self_signed.cert.pem()).unwrap();
-    fences("toml")[0].replace("db.example.gov", &format!("127.0.0.1:{port}"))
+    guide_code_blocks("toml")[0].replace("db.example.gov", &format!("127.0.0.1:{port}"))
 }
 
 /// Migrates the state to `settings` with the guide's commands. `between` runs while the service is stopped.
@@ -53,7 +53,7 @@ fn move_state(aggregator: &mut Aggregator, settings: &str, between: impl Fn(&Agg
     fs::write(&file, settings).unwrap();
     let file = file.to_str().unwrap();
     aggregator.call(&["store", "copy", "--to", file]).refused(&["in service"]);
-    for line in fences("sh")[0].replace("/etc/tributary/new.toml", file).lines() {
+    for line in guide_code_blocks("sh")[0].replace("/etc/tributary/new.toml", file).lines() {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["sudo", "systemctl", "stop", _] => assert_eq!(aggregator.terminate(), Some(0)),
             ["sudo", "systemctl", "start", _] => {
@@ -66,7 +66,7 @@ fn move_state(aggregator: &mut Aggregator, settings: &str, between: impl Fn(&Agg
     }
 }
 
-/// Every file below a folder.
+/// Returns the content of every file below a folder, by relative path.
 fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
@@ -178,9 +178,9 @@ fn running_job_migrates_to_postgresql_and_back_despite_failures() {
     fs::write(dir.join("aggregator.toml"), &postgres_settings).unwrap();
     federation.aggregator.call(&["backup", "restore", &backup]).refused(&["not empty"]);
     let Some(other) = Postgres::shared().unwrap() else { return };
-    let empty =
+    let empty_database_settings =
         format!("{sqlite_settings}\n[store]\ndatabase = '{}'\n", other.new_database().unwrap());
-    fs::write(dir.join("aggregator.toml"), empty).unwrap();
+    fs::write(dir.join("aggregator.toml"), empty_database_settings).unwrap();
     federation.aggregator.call(&["serve"]).refused(&["holds no state"]);
     federation.aggregator.call(&["backup", "restore", &backup]).ok();
     assert!(!dir.join("aggregator.db").exists() && evidence(&federation, &first) == before);
@@ -226,7 +226,7 @@ fn check_wrong_credentials_are_refused(federation: &Federation, settings: &str) 
 #[test]
 fn a_job_trains_with_its_models_in_a_bucket() {
     let Some(server) = S3::start().unwrap() else { return };
-    let objects = fences("toml")[1].replace("https://s3.example.gov", &server.endpoint());
+    let objects = guide_code_blocks("toml")[1].replace("https://s3.example.gov", &server.endpoint());
     let mut federation = Federation::configured(&["north", "east", "south"], |dir, text| {
         let key =
             format!("aws_access_key_id = {}\naws_secret_access_key = {}\n", S3::KEY, S3::SECRET);

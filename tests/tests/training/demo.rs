@@ -48,7 +48,7 @@ fn demo_survives_a_killed_node_and_writes_verifiable_results() {
     assert!(stdout.contains("the full demo's targets do not apply"), "{stdout}");
 
     assert_eq!(processes_mentioning(&out), Vec::<String>::new(), "processes were left running");
-    assert!(!out.join("nodes").exists(), "keys and databases are removed");
+    assert!(!out.join("nodes").exists(), "keys and databases must be removed");
 
     let text = fs::read_to_string(out.join("summary.json")).unwrap();
     let summary: Value = serde_json::from_str(&text).unwrap();
@@ -69,13 +69,13 @@ fn demo_survives_a_killed_node_and_writes_verifiable_results() {
     }
     let dropouts: BTreeSet<_> =
         AGENCIES.iter().filter(|a| !evidence.rounds_without(a).is_empty()).collect();
-    assert_eq!(dropouts.len(), 1, "one node was killed: {dropouts:?}");
+    assert_eq!(dropouts.len(), 1, "only the killed node may drop out: {dropouts:?}");
     let (_, parameters) = read_with_description(&out.join("model.safetensors")).unwrap();
     assert_eq!(parameters, evidence.state.parameters);
     let statement = fs::read_to_string(out.join("privacy-statement.json")).unwrap();
     assert!(serde_json::from_str::<Value>(&statement).unwrap().is_object());
 
-    // The report stands alone: no script, style or image from elsewhere.
+    // The report is self-contained: it loads no external script, style or image.
     let report = fs::read_to_string(out.join("report.html")).unwrap();
     assert!(report.contains("<svg") && report.contains("</html>"));
     for external_reference in ["src=\"http", "href=\"http", "url(http", "@import"] {
@@ -109,12 +109,12 @@ fn demo_open_serves_a_federation_until_interrupted() {
     demo.signal(Signal::SIGINT).unwrap();
     assert_eq!(demo.wait(SHORT_TIMEOUT).unwrap().code(), Some(0), "{}", demo.log());
     assert_eq!(processes_mentioning(&out), Vec::<String>::new(), "processes were left running");
-    assert!(!out.join("portal").exists(), "keys and databases are removed");
+    assert!(!out.join("portal").exists(), "keys and databases must be removed");
 }
 
 fn check_summary(summary: &Value) {
     assert_eq!(summary["agencies"], serde_json::json!(AGENCIES));
-    assert_eq!(summary["rounds"].as_u64(), Some(ROUNDS + 1), "with the statistics round");
+    assert_eq!(summary["rounds"].as_u64(), Some(ROUNDS + 1), "the count must include the statistics round");
     assert_eq!(summary["survivors"].as_array().unwrap().len() as u64, ROUNDS + 1);
     for key in ["test_auc", "test_accuracy", "pooled_test_auc"] {
         let value = summary[key].as_f64().unwrap();
@@ -129,7 +129,7 @@ fn check_summary(summary: &Value) {
     // Each boosting round uploads sums only for that round's trees, far fewer values than the whole ensemble has
     // parameters.
     let bytes = summary["bytes_up_per_parameter"].as_f64().unwrap();
-    assert!(bytes > 0.0 && bytes < 1.0, "{bytes} bytes a parameter");
+    assert!(bytes > 0.0 && bytes < 1.0, "{bytes} bytes per parameter");
     assert_eq!(summary["calibration"]["means"][0]["is_biased"], false);
     let seconds = summary["seconds"].as_object().unwrap();
     for phase in ["enrol", "train", "total"] {

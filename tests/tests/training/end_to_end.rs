@@ -39,8 +39,8 @@ fn five_agencies_train_one_model_and_everything_about_it_can_be_checked() {
 
     // The exported model equals the state recomputed from the rounds' sums.
     let out = federation.root().join("model.safetensors");
-    let text = out.to_str().unwrap();
-    federation.aggregator.call(&["model", "export", &job, "--out", text]).ok();
+    let out_path = out.to_str().unwrap();
+    federation.aggregator.call(&["model", "export", &job, "--out", out_path]).ok();
     let (description, parameters) = read_with_description(&out).unwrap();
     assert_eq!(description.job, Some(evidence.job.hash().to_string()));
     assert_eq!(description.data, evidence.job.spec().data);
@@ -68,7 +68,7 @@ fn spent(node: &Node, planned: f64) -> String {
     let budget = node.settled_budget("toy");
     let charges: Vec<_> = node.charges().into_iter().map(|(_, r, a)| (r, a)).collect();
     let expected: Vec<(u64, u64)> = (0..=u64::from(ROUNDS)).map(|round| (round, 0)).collect();
-    assert_eq!(charges, expected, "{}: one charge a round", node.agency());
+    assert_eq!(charges, expected, "{}: expected one charge per round", node.agency());
     let kinds: Vec<_> = node.ledger_entries().into_iter().map(|e| e.kind).collect();
     assert_eq!(kinds.first().map(String::as_str), Some("budget-registered"));
     assert_eq!(

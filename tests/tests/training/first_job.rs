@@ -16,6 +16,7 @@ pub(super) const CARD: &str = "title = \"Made-up records\"\ndescription = \"For 
                     terms = { permission = \"GRU\" }\n\
                     [columns.x1]\nnumber = { min = -2, max = 2 }\n\
                     [columns.kind]\ncategory = { values = [\"red\", \"green\", \"blue\"] }\n";
+/// The description of the target column, which can be appended to `CARD`.
 pub(super) const TARGET: &str = "[columns.y]\nnumber = { min = 0, max = 1 }\n";
 
 pub(super) fn publish(node: &Node, file: &PathBuf, card: &str) {

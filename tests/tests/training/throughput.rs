@@ -41,7 +41,8 @@ fn many_jobs() {
     (0..names.len()).for_each(|node| federation.start(Participant::Node(node)).unwrap());
 
     let process = federation.id(Participant::Aggregator).unwrap().to_string();
-    // Samples the total of certified rounds, the current time and the aggregator's processor time.
+    // Samples the total of certified rounds, the current time and the aggregator's processor time. Unless `running` is
+    // set, it fails until every job has certified two rounds.
     let sample_progress = |running: bool| {
         let status = federation.aggregator.json(&["status"]).unwrap();
         let rounds =

@@ -18,6 +18,7 @@ fn images(seed: usize) -> String {
     for i in 0..200 {
         let upper = i % 2;
         for pixel in 0..PIXELS {
+            // The constants are arbitrary. They give deterministic noise between 0 and 1.
             let noise = ((seed * 7919 + i * PIXELS + pixel) as f64 * 0.618).fract();
             let bright = usize::from(pixel < PIXELS / 2) == upper;
             write!(out, "{:.2},", if bright { 0.5 + noise / 2.0 } else { noise / 2.0 }).unwrap();
@@ -85,7 +86,7 @@ fn a_killed_trainer_costs_a_node_nothing_but_time() {
     for round in [2, 6, 10] {
         federation.aggregator.wait_for_round(&job, round);
         let id =
-            trainer_pid(federation.node("east")).expect("a trainer program in the middle of a job");
+            trainer_pid(federation.node("east")).expect("a trainer process must run during the job");
         killed += usize::from(
             Command::new("kill").args(["-9", &id.to_string()]).status().unwrap().success(),
         );

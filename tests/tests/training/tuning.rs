@@ -43,7 +43,8 @@ fn texts(seed: usize) -> String {
     table
 }
 
-/// Returns the standard test job with text input and a pretrained base model instead of its columns and network.
+/// Returns the standard test job with text input and a pretrained base model instead of its columns and network. `text`
+/// has further settings for the `[data.text]` section.
 fn job(federation: &Federation, rounds: u32, text: &str, base: &str) -> String {
     let toy = federation.job(rounds).to_toml().replace("dataset = \"toy\"", "dataset = \"texts\"");
     let (before, _) = toy.split_once("[[data.features]]").unwrap();
@@ -185,7 +186,7 @@ fn nodes_train_a_head_on_an_encoder_fetched_by_their_stewards() {
     assert!(correct.count() > 180, "more than 180 of 200 texts must be classified correctly");
 }
 
-/// One conversation in each row, as JSON text.
+/// Returns a CSV table with one conversation per row, as JSON text.
 fn conversations(seed: usize) -> String {
     let mut table = "messages\n".to_owned();
     for i in 0..200 {
@@ -198,8 +199,9 @@ fn conversations(seed: usize) -> String {
     table
 }
 
-/// One node uses the libtorch trainer, one the transformers trainer, and one two processes of it in bfloat16. A round takes
-/// longer than `train_seconds`, so the job ends only if the nodes' reports of progress renew the deadline.
+/// One node uses the libtorch trainer, one the transformers trainer, and the third runs two processes of the
+/// transformers trainer in bfloat16. A round takes longer than `train_seconds`, so the job ends only if the nodes'
+/// reports of progress renew the deadline.
 #[test]
 fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {
     let Some(trainer) =

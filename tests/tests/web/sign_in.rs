@@ -56,6 +56,7 @@ fn run_sign_in_script(python: &Path, options: &[&OsStr]) {
 /// the network.
 pub fn provider() -> Option<PathBuf> {
     let (node, npm) = (tool::find("node")?, tool::find("npm")?);
+    // Test for `URL.parse`, which older versions of Node.js lack.
     if !Command::new(node).args(["-e", "URL.parse('')"]).output().unwrap().status.success() {
         println!("skipped: the provider needs Node.js 20.18 or later");
         return None;

@@ -26,7 +26,7 @@ const BROWSERS: [&str; 4] =
 /// Environment variable that names the folder for the guides' screenshots, relative to the repository.
 const PICTURES: &str = "TRIBUTARY_PICTURES";
 
-/// Time for one script, on a machine that is busy with other tests.
+/// Timeout for one script, on a machine that is busy with other tests.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Chromium, and a Python that can drive it.

@@ -27,7 +27,7 @@ pub enum Program {
     Load,
     /// `dp-bench`: our noise samplers and opendp's.
     Samplers,
-    /// An example of the torch crate.
+    /// The Cargo example of this name in the torch crate.
     Torch(&'static str),
     /// A script in `benchmarks`, run in the virtual environment of a peer (a system that the benchmark compares with).
     Script(&'static Peer, &'static str),

@@ -22,10 +22,10 @@ use crate::support::{interrupt, ui};
 /// Timeout of a cell, longer than any takes on a slow machine.
 const TIMEOUT: Duration = Duration::from_secs(40 * 60);
 
-/// One call of one program.
+/// One invocation of a benchmark program.
 #[derive(Debug, Clone)]
 pub struct Cell {
-    /// Unique name, as `--cells`, logs and errors spell it.
+    /// Unique name, used in `--cells`, log file names and errors.
     pub name: String,
     /// The program to run.
     pub program: Program,

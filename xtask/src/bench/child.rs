@@ -1,8 +1,8 @@
 //! Runs benchmark programs and cleans up their child processes.
 //!
-//! Each has a process group of its own. Ctrl-C therefore reaches this program alone, which then
-//! ends the whole group: a benchmark's node processes, or Ray's workers, must not stay behind and
-//! slow down the next measurement.
+//! Each benchmark program has its own process group. Ctrl-C therefore reaches only xtask, which then terminates the
+//! whole group: a benchmark's node processes, or Ray's workers, must not stay behind and slow down the next
+//! measurement.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -67,7 +67,7 @@ struct Group {
 }
 
 impl Group {
-    /// Signals all processes of the group; false if there is none any more.
+    /// Signals all processes of the group. Returns `false` if none is left.
     fn signal(&self, signal: Signal) -> bool {
         i32::try_from(self.child.id()).is_ok_and(|id| killpg(Pid::from_raw(id), signal).is_ok())
     }

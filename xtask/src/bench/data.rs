@@ -29,7 +29,8 @@ pub fn run(repo: &Repo) -> Result<()> {
     let lock = repo.cache().lock()?;
     let file = repo.cache().fetch_pinned(("flights-3m.parquet", FILE_SHA256), fetch)?;
     drop(lock);
-    // The development profile optimises reader and decoder: see the workspace's Cargo.toml.
+    // The development profile suffices because it optimises the Parquet reader and decoder: see the workspace's
+    // Cargo.toml.
     let mut command =
         cargo(repo, ["test", "--locked", "-p", "tributary-data", "--test", "three_million"]);
     run_in_terminal(

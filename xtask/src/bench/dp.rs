@@ -15,7 +15,7 @@ const SIGMAS: [&str; 4] = ["10", "100", "1000", "100000"];
 /// The networks that both Tributary and Opacus train.
 const MODELS: [&str; 3] = ["cnn", "mlp", "embedding"];
 
-/// Each key of `dp.json`, with the `bench` value of the output lines and the field that provide it.
+/// The metrics, as (key in `dp.json`, `bench` value of the output lines to read, field to read from those lines).
 const METRICS: [(&str, &str, &str); 8] = [
     ("discrete_gaussian_ns", "discrete_gaussian", "ns"),
     ("opendp_ns", "opendp", "ns"),
@@ -113,6 +113,7 @@ mod tests {
 {"bench":"opendp","sigma":"100000","samples":9,"ns":{"median":8000.0}}
 "#;
 
+    /// Returns one output line of `bench` per network, each with the JSON fields in `times`.
     fn networks(bench: &str, times: &str) -> String {
         let line = |model| format!("{{\"bench\":\"{bench}\",\"model\":\"{model}\",{times}}}\n");
         MODELS.map(line).concat()

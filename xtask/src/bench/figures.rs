@@ -60,12 +60,12 @@ fn format_value(value: &Value) -> Option<String> {
             .as_f64()
             .map(|x| if x < 100.0 { format!("{x:.3}") } else { format!("{x:.0}") });
     };
-    let mut cells: Vec<_> = map.iter().collect();
+    let mut entries: Vec<_> = map.iter().collect();
     // Sort numerically, so that 10 precedes 100.
-    cells.sort_by_key(|(key, _)| (key.bytes().take_while(u8::is_ascii_digit).count(), *key));
-    let cells =
-        cells.into_iter().map(|(key, value)| Some(format!("{key}: {}", format_value(value)?)));
-    Some(cells.collect::<Option<Vec<_>>>()?.join(", ")).filter(|text| !text.is_empty())
+    entries.sort_by_key(|(key, _)| (key.bytes().take_while(u8::is_ascii_digit).count(), *key));
+    let entries =
+        entries.into_iter().map(|(key, value)| Some(format!("{key}: {}", format_value(value)?)));
+    Some(entries.collect::<Option<Vec<_>>>()?.join(", ")).filter(|text| !text.is_empty())
 }
 
 #[cfg(test)]
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_positive_and_quotients_are_numbers() {
+    fn times_are_positive_and_ratios_are_finite() {
         assert_eq!(time(&json!({"t": 0.5}), "t"), Some(0.5));
         assert_eq!(time(&json!({"t": {"median": 0.4, "min": 0.3}}), "t"), Some(0.4));
         for wrong in [json!(0), json!(-1), json!(null), json!("1"), json!({"min": 1})] {
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_shown_in_the_order_of_their_sizes() {
+    fn table_sorts_map_keys_numerically() {
         let file = json!({
             "version": 1,
             "machine": {"cores": 2, "cpu_model": "c"},

@@ -20,7 +20,7 @@ const MODELS: [&str; 2] = ["1m", "25m"];
     after_help = "Takes about two minutes after the build, and five more with --peers. Leave the machine \
         idle meanwhile.\n\n\
         Results: target/bench/train.json, maps by model: `tokens_per_second` without privacy,\n\
-        `private_tokens_per_second` with every window clipped, and with --peers\n\
+        `private_tokens_per_second` with per-sequence gradient clipping, and with --peers\n\
         `pytorch_tokens_per_second`, `opacus_tokens_per_second` (ghost clipping) and\n\
         `opacus_hooks_tokens_per_second` (its default)."
 )]
@@ -53,7 +53,7 @@ pub fn run(repo: &Repo, args: &TrainArgs) -> Result<()> {
     cell::run(repo, "train", &cells, summarise)
 }
 
-/// Each key of `train.json`, with the `bench` value of the output lines and the field that provide it.
+/// The metrics, as (key in `train.json`, `bench` value of the output lines to read, field to read from those lines).
 const METRICS: [(&str, &str, &str); 5] = [
     ("tokens_per_second", "lm_step", "plain_tokens_per_second"),
     ("private_tokens_per_second", "lm_step", "private_tokens_per_second"),

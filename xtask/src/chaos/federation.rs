@@ -104,7 +104,7 @@ impl Federation {
         Ok(true)
     }
 
-    /// Whether the object store fails at the moment.
+    /// Returns whether an object store outage is in progress.
     pub fn has_outage(&self) -> bool {
         self.outage_ends.is_some()
     }

@@ -33,7 +33,7 @@ mod tests {
     use tributary_job::JobSpec;
 
     #[test]
-    fn the_job_is_valid_and_differs_from_that_of_tests() {
+    fn job_is_valid_and_has_every_change_applied() {
         let text = text(3, 30);
         let spec = JobSpec::from_toml(&text).unwrap();
         assert_eq!((spec.training.rounds, spec.agencies.len()), (30, 5));

@@ -45,7 +45,7 @@ pub struct BudgetLedger {
 }
 
 impl BudgetLedger {
-    /// Reads an export, one entry a line.
+    /// Parses an exported budget ledger, which has one JSON entry per line.
     pub fn parse(export: &str) -> Result<Self> {
         let mut ledger = Self::default();
         for line in export.lines() {
@@ -129,6 +129,7 @@ mod tests {
         Round { round, attempt, survivors: vec!["isle".into()] }
     }
 
+    /// Returns the numbers of overcharges and undercharges in a budget ledger with these lines.
     fn check(lines: &[String]) -> (usize, usize) {
         let rounds = [round(0, 1), round(1, 0)];
         let (overcharges, undercharges) =

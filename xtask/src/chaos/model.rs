@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tributary_flights::files;
 
-/// All 32-bit numbers of the file's tensors, in the order of the header's names.
+/// Returns the concatenated values of the file's `F32` tensors, in the order of their names in the parsed header.
 pub fn parameters(path: &Path) -> Result<Vec<f32>> {
     let bytes = files::read(path)?;
     parse(&bytes).with_context(|| format!("{} is not a model", path.display()))

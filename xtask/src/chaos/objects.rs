@@ -39,7 +39,8 @@ pub enum ObjectStore {
 }
 
 impl ObjectStore {
-    /// Starts an object store, and returns it with its lines for `[store]`. Files go into `work`.
+    /// Starts an object store, and returns it with its settings for the aggregator's `[store]` section. Files go into
+    /// `work`.
     pub fn start(work: &Path) -> Result<(Self, String)> {
         files::make_folder(work)?;
         let Some(server) = S3::start_if_installed()? else {
@@ -86,7 +87,8 @@ impl ObjectStore {
     }
 }
 
-/// Passes connections on to the server for as long as this program runs; returns its own address.
+/// Starts a relay that forwards connections to the server for as long as this program runs. Returns the relay's
+/// address.
 fn start_relay(server: SocketAddr, outage: &Arc<Mutex<Option<Outage>>>) -> Result<SocketAddr> {
     let (listener, outage) = (TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?, outage.clone());
     let address = listener.local_addr()?;

@@ -18,7 +18,7 @@ use super::takeover;
 use crate::support::interrupt;
 use crate::support::watch::Watch;
 
-/// The run counts as stuck if no round finishes for this long after the last kill.
+/// The run counts as stuck if a job certifies no round for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum difference of a parameter from the undisturbed model, allowing for noise and dropouts. A wrong mask makes
 /// the sum uniformly random, which gives differences in the thousands.

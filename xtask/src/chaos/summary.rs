@@ -21,7 +21,7 @@ pub struct Summary {
     pub object_store: &'static str,
     /// Outages of the bucket or the folder.
     pub outages: u32,
-    /// Number of jobs that ran under fault injection.
+    /// Number of jobs that ran under fault injection (disturbed jobs).
     pub runs: u32,
     /// Number of disturbed jobs that certified rounds while another job was training.
     pub overlapping_runs: u32,

@@ -1,4 +1,4 @@
-//! The files that differ from a base revision, by git.
+//! Uses git to find the files that differ from a base revision.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::support::command::capture;
 
-/// Base revisions if none is named: the first one that exists.
+/// Default base revisions. The first one that exists is used.
 const DEFAULT_BASES: [&str; 2] = ["origin/main", "main"];
 
 /// The changes in a working tree.

@@ -221,8 +221,8 @@ fn reuse_clippy_artefacts(command: &mut Command) {
     }
 }
 
-/// Returns the tests' environment variables: the tools that are required, so that no test is skipped, and whether long
-/// tests run.
+/// Returns the tests' environment variables. They make tests fail instead of being skipped if a required tool is
+/// missing, and enable the long tests with `--all`.
 fn variables(args: &TestArgs, has_databases: bool) -> Vec<(&'static str, &'static str)> {
     let mut variables = Vec::new();
     if !args.no_torch {

@@ -18,7 +18,7 @@ use crate::support::ui;
 /// Maximum number of tests in a batch.
 const MAX_BATCH_SIZE: usize = 12;
 
-/// The package whose tests start whole federations: they come first, a few at a time.
+/// The package whose tests start whole federations. They run first, each in its own batch.
 pub(super) const END_TO_END_PACKAGE: &str = "tributary-tests";
 
 /// Packages with long, compute-bound tests. They run right after the end-to-end tests, so that no long test is left
@@ -200,7 +200,7 @@ impl Batch<'_> {
     }
 }
 
-/// The name of a test and its result in a line of a test program.
+/// Parses a test's name and result from an output line of a test program.
 fn parse_result_line(line: &str) -> Option<(&str, &str)> {
     let (name, result) = line.strip_prefix("test ")?.split_once(" ... ")?;
     // An ignored test's result is followed by its reason.

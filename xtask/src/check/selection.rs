@@ -50,7 +50,7 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    /// Whether a test of a crate runs.
+    /// Returns whether this test of `package` is selected.
     pub(super) fn includes(&self, package: &str, test: &str) -> bool {
         let is_in_module =
             |module: &String| test.strip_prefix(module).is_some_and(|rest| rest.starts_with("::"));
@@ -128,6 +128,7 @@ fn end_to_end_module(file: &Path) -> Option<String> {
         Some(path) => path.strip_suffix("/mod").unwrap_or(path),
         None => relative_path.rsplit_once('/')?.0,
     };
+    // `all.rs` is the root of the test program, not a module.
     (module != "all").then(|| module.replace('/', "::"))
 }
 
@@ -137,7 +138,8 @@ mod tests {
 
     use super::*;
 
-    /// `program` uses `sim`, which uses `job`, which uses `dp`. Only the tests of `store` use `job`, and `server` uses `store`.
+    /// Selects tests in a mock workspace. There, `program` uses `sim`, which uses `job`, which uses `dp`. Only the
+    /// tests of `store` use `job`, and `server` uses `store`.
     fn select(changed: &[&str], readers: &[&str]) -> Selection {
         let package = |name: &str, folder: &str, dependency: &str, kind: Option<&str>| {
             let dependencies = [json!({ "name": dependency, "kind": kind })];

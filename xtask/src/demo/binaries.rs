@@ -1,4 +1,4 @@
-//! Building the three programs of a federation, and the folder where cargo put them.
+//! Builds the three programs of a federation and locates their folder.
 
 use std::path::{Path, PathBuf};
 
@@ -48,7 +48,7 @@ mod tests {
     use crate::support::command::describe;
 
     #[test]
-    fn a_folder_has_all_programs() {
+    fn folder_must_contain_every_program() {
         let dir = tempfile::tempdir().unwrap();
         for name in PROGRAMS {
             let error = in_folder(dir.path()).unwrap_err().to_string();

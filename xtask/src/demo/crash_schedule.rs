@@ -1,6 +1,6 @@
 //! Schedules the demo's node crash and restart. This module does not act on processes.
 
-/// The plan: one node dies at about 40 % of the rounds and returns 15 % later.
+/// The plan: one node is killed after about 40 % of the rounds and restarted after about 55 %.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CrashPlan {
     /// The agency whose node is killed.

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn min_survivors_allows_a_dropout_from_five_agencies() {
+    fn min_survivors_allows_a_dropout_with_five_or_more_agencies() {
         let floors: Vec<i64> = (3..=10).map(lowest_min_survivors).collect();
         assert_eq!(floors, [3, 4, 4, 5, 5, 5, 5, 5]);
     }

@@ -135,7 +135,7 @@ impl DemoContext<'_> {
 
         ui::heading("Train");
         let id = federation.aggregator.submit(&self.out.path("job.toml"))?;
-        let outcome = training::watch(&mut federation, &id, self)?;
+        let crash_plan = training::watch(&mut federation, &id, self)?;
         federation.stop()?;
         phases.end("train");
 
@@ -149,7 +149,7 @@ impl DemoContext<'_> {
         } else {
             federation.remove_state()?;
         }
-        report::print(self, phases, outcome.as_ref())
+        report::print(self, phases, crash_plan.as_ref())
     }
 }
 
@@ -180,7 +180,7 @@ impl Phases {
         self.seconds.get(phase).copied().unwrap_or_default()
     }
 
-    /// Time since the start.
+    /// Time from the start to the end of the last recorded phase.
     pub fn total(&self) -> Duration {
         self.last - self.start
     }

@@ -34,7 +34,7 @@ impl Output {
         out.write(MARKER, "Made by `cargo xtask demo`, which may delete this folder.\n")?;
         // Use the canonical path, so that it is valid in every process regardless of its working directory.
         let canonical_root =
-            root.canonicalize().with_context(|| format!("no {}", root.display()))?;
+            root.canonicalize().with_context(|| format!("cannot resolve {}", root.display()))?;
         Ok(Self(canonical_root))
     }
 
@@ -48,7 +48,7 @@ impl Output {
         self.0.join(name)
     }
 
-    /// Logs of the processes.
+    /// The folder for the processes' logs.
     pub fn logs(&self) -> PathBuf {
         self.0.join("logs")
     }

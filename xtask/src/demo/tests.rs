@@ -19,7 +19,7 @@ static PYTHON: LazyLock<String> = LazyLock::new(|| {
 
 const STAND_IN: &str = include_str!("stand_in.py");
 
-/// What `agency-node policy example` prints.
+/// Path of the policy that `agency-node policy example` prints.
 const POLICY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/config/policy.toml");
 
 const JOB: &str = r#"
@@ -39,7 +39,7 @@ struct DemoFixture {
 }
 
 impl DemoFixture {
-    /// `fault` is a word that makes a stand-in misbehave; empty for none.
+    /// `fault` names the failure that `stand_in.py` simulates, or is empty for none.
     fn new(fault: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let set = format!("FAULT, POLICY = {fault:?}, {POLICY:?}");
@@ -96,7 +96,7 @@ impl DemoFixture {
     }
 }
 
-fn is_node(line: &str, what: &str) -> bool {
+fn is_node_event(line: &str, what: &str) -> bool {
     line.starts_with("node ") && line.ends_with(what)
 }
 
@@ -111,9 +111,9 @@ fn a_whole_run_enrols_trains_kills_restarts_and_reports() {
     assert_eq!(count("dataset flights"), 5, "{notes}");
     assert_eq!(count("pinned"), 5, "{notes}");
     // Five nodes start six times and shut down cleanly five times, because one is killed and restarted.
-    assert_eq!(notes.lines().filter(|line| is_node(line, "up")).count(), 6, "{notes}");
+    assert_eq!(notes.lines().filter(|line| is_node_event(line, "up")).count(), 6, "{notes}");
     assert_eq!(count("node dl up"), 2, "{notes}");
-    assert_eq!(notes.lines().filter(|line| is_node(line, "down")).count(), 5, "{notes}");
+    assert_eq!(notes.lines().filter(|line| is_node_event(line, "down")).count(), 5, "{notes}");
     assert_eq!(count("aggregator down"), 1, "{notes}");
     let timings = fs::read_to_string(fixture.out.path("timings.json")).unwrap();
     let timings: BTreeMap<String, f64> = serde_json::from_str(&timings).unwrap();
@@ -133,7 +133,7 @@ fn data_directories_are_kept_on_request_but_no_token() {
     fixture.run_demo().unwrap();
     assert!(fixture.out.path("nodes/ua/key").is_file());
     assert!(!fixture.out.path("nodes/ua.token").exists());
-    assert_eq!(fixture.notes().lines().filter(|line| is_node(line, "up")).count(), 5);
+    assert_eq!(fixture.notes().lines().filter(|line| is_node_event(line, "up")).count(), 5);
 }
 
 #[test]

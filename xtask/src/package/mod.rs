@@ -1,6 +1,6 @@
 //! `cargo xtask package`: builds a Python wheel and Debian packages.
 //!
-//! Both hold the programs of one build, which cargo makes first.
+//! The programs are built once with cargo, and both kinds of package contain them.
 
 mod contents;
 mod deb;

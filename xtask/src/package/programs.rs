@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_glibc_counts() {
+    fn newest_glibc_returns_the_highest_minor_version() {
         assert_eq!(newest_glibc(b"x\0GLIBC_2.9\0GLIBC_2.34\0GLIBC_2.2.5\0GLIBC_PRIVATE"), Some(34));
         assert_eq!(newest_glibc(b"GLIBC_2."), None);
     }

@@ -1,4 +1,4 @@
-//! The Python wheel, through pip and the build backend in `python/build`.
+//! Builds the Python wheel with pip and the build backend in `python/build`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

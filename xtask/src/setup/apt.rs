@@ -32,9 +32,9 @@ pub fn install_for_long_tests() {
     }
 }
 
-/// Installs promtool, R, Helm and SeaweedFS into `target/tools/bin`, for the tests of alerts, the R guide, charts and
-/// buckets. Debian lacks the last two, and may have promtool only in the server's package, which would start a service
-/// if installed.
+/// Installs promtool, R, Helm and SeaweedFS into `target/tools/bin`, for the tests of alert rules, the R guide, Helm
+/// charts and S3 buckets. Debian lacks Helm and SeaweedFS, and may have promtool only in the Prometheus server's
+/// package, which would start a service if installed.
 fn install_tools(root: &Path) {
     let tools = root.join("target").join("tools");
     install_from_conda(&tools, "helm", "--help", &["kubernetes-helm"]);
@@ -110,7 +110,7 @@ pub fn install_databases() -> bool {
         return true;
     }
     install_if_possible(
-        "PostgreSQL and PgBouncer, for the tests of queries as datasets",
+        "PostgreSQL and PgBouncer, for the tests of database datasets",
         &["postgresql", "pgbouncer"],
     );
     are_installed()
@@ -148,7 +148,7 @@ fn install(packages: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Whether this process is the superuser's.
+/// Returns whether this process runs as root.
 fn is_root() -> bool {
     fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0)
 }

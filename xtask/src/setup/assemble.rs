@@ -1,4 +1,4 @@
-//! libtorch 2.13.0 for the CPU, made out of Python wheels.
+//! Assembles libtorch 2.13.0 for the CPU from Python wheels.
 //!
 //! The CUDA libraries of the wheel are left out: `torch-sys` links every one that it finds. The
 //! wheel's own `libtorch.so` pulls them in, so an empty one that links only the CPU libraries

@@ -1,4 +1,4 @@
-//! Which libtorch is used, and the repository's link to it.
+//! Selects the libtorch installation and maintains the repository's symbolic link to it.
 //!
 //! A libtorch that the user names in `LIBTORCH`, or has named before, always wins; otherwise
 //! one is made in the user's cache (see [`assemble`]).
@@ -24,8 +24,8 @@ pub enum Installation {
     Missing,
 }
 
-/// Looks for libtorch and changes nothing. Fails if `LIBTORCH` names something unusable, or if
-/// there is none and this platform has no automatic one.
+/// Looks for libtorch and changes nothing. Fails if `LIBTORCH` names something unusable, or if libtorch is missing and
+/// cannot be fetched automatically on this platform.
 pub fn find(repo: &Repo) -> Result<Installation> {
     if let Some(user_path) = user_libtorch(env::var_os("LIBTORCH").map(PathBuf::from), repo)? {
         return Ok(Installation::Own(user_path));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_link_follows_and_never_replaces_a_folder() {
+    fn link_can_be_retargeted_but_never_replaces_a_folder() {
         let dir = tempfile::tempdir().unwrap();
         let (a, b) = (dir.path().join("a"), dir.path().join("b"));
         let place = dir.path().join("repo").join("libtorch");

@@ -14,7 +14,7 @@ pub const TORCH: Package = Package {
     kind: Kind::Wheel { platform: "manylinux_2_28_x86_64" },
 };
 
-/// CUPTI: the CPU library of PyTorch links its profiler, even where there is no GPU.
+/// CUPTI, the CUDA profiling library, which PyTorch's CPU library links even where there is no GPU.
 pub const CUDA_CUPTI: Package = Package {
     name: "nvidia-cuda-cupti",
     version: "13.0.85",

@@ -1,4 +1,4 @@
-//! Taking chosen files out of a wheel (a zip archive).
+//! Extracts selected files from a wheel (a zip archive).
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};

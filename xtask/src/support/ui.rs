@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_read_well() {
+    fn duration_format_depends_on_the_magnitude() {
         assert_eq!(format_duration(Duration::from_millis(420)), "0.42 s");
         assert_eq!(format_duration(Duration::from_millis(12_340)), "12.3 s");
         assert_eq!(format_duration(Duration::from_secs(185)), "3 min 05 s");

@@ -1,4 +1,4 @@
-//! Watching a job of a federation of real processes.
+//! Polls a job's status in a federation of real processes, and detects a stalled job or an exited process.
 
 use std::time::{Duration, Instant};
 

@@ -75,13 +75,15 @@ fn plan(args: &SecaggArgs) -> Vec<(Cell, Vec<Cell>)> {
         let flower = [true, false].map(|secagg| flower_round(dim, secagg, rounds(3, 2)));
         cells.push((round(NODES, dim, rounds(5, 3)), peer_cells(flower)));
     }
-    // These cells measure memory, for which one round suffices. The last has the size of a small foundation model.
+    // These cells measure memory, for which one or two rounds suffice. Each is (nodes, parameters, rounds). The last
+    // has the size of a small foundation model.
     let large = [(50, 10_000_000, 2), (100, 10_000_000, 1), (NODES, 100_000_000, 1)];
     for (nodes, dim, default_rounds) in large.into_iter().filter(|_| !args.quick) {
         cells.push((round(nodes, dim, rounds(default_rounds, 1)), Vec::new()));
     }
     // A vector of one parameter measures the fixed overhead of a round.
     cells.push((round(100, 1, rounds(5, 2)), Vec::new()));
+    // The `virtual` benchmark runs the protocol with many nodes in one process.
     let (nodes, dim) = if args.quick { (200, 10_000) } else { (1000, 100_000) };
     let arguments = format!("virtual --nodes {nodes} --dim {dim} --dropout 0.05");
     let virtual_cell =
@@ -93,6 +95,7 @@ fn plan(args: &SecaggArgs) -> Vec<(Cell, Vec<Cell>)> {
 
 /// Returns a cell that times one node's computation using Flower's functions.
 fn flower_node(dim: u64) -> Cell {
+    // The script's arguments are the vector length, the number of masks and the number of repeats.
     let name = format!("flower-node-{}", format_dimension(dim));
     Cell::new(name, Program::Script(&FLOWER, "flower_node.py"), format!("{dim} {MASKS} 5"))
         .require_line(json!({"bench": "flower_node", "d": dim}), "total_s")
