@@ -1,4 +1,4 @@
-//! The project's folder in the user's cache: downloads that every clone and every installation shares.
+//! The project's folder in the user's cache: downloads that all clones of the repository and all installations share.
 
 use std::env;
 use std::ffi::OsString;

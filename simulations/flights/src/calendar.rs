@@ -31,7 +31,7 @@ impl Date {
         if sunday_is_0 == 0 { 7 } else { sunday_is_0 as u8 }
     }
 
-    /// Whether US daylight saving time holds at noon: second Sunday of March to first Sunday of
+    /// Whether US daylight saving time is in effect at noon on this date: second Sunday of March to first Sunday of
     /// November (Energy Policy Act of 2005).
     pub fn us_daylight_saving(self) -> bool {
         let start = Self { month: 3, day: 8, ..self }.next_sunday();

@@ -72,6 +72,7 @@ mod tests {
         let names: std::collections::BTreeSet<_> = COLUMNS.iter().map(|c| c.name).collect();
         assert_eq!(names.len(), COLUMNS.len());
         assert!(POST_DEPARTURE_COLUMNS.iter().all(|name| !names.contains(name)));
+        // Only the label is marked as not known before departure.
         assert_eq!(COLUMNS.iter().filter(|c| c.why_known.contains("not")).count(), 1);
     }
 }

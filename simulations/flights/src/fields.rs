@@ -13,7 +13,8 @@ pub struct Cell<'a> {
     column: &'a str,
 }
 
-/// Calls `visit_row` with the cells of these columns, for every row of a table with a header.
+/// Calls `visit_row` with the cells of these columns, for every row of the CSV table `text`, which has a header. `name`
+/// identifies the table in errors.
 pub fn for_each<const N: usize>(
     (name, text): (&str, &[u8]),
     columns: [&str; N],

@@ -1,4 +1,4 @@
-//! The file system, with errors that name the path.
+//! File system operations, with errors that name the path.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -16,8 +16,8 @@ pub enum Split {
 }
 
 impl Split {
-    /// Every fifth day of the year is held out: `day_of_year % 5 == 4`. Whole days, because the
-    /// flights of one day share its weather and its congestion.
+    /// Every fifth day of the year is held out: `day_of_year % 5 == 4`. Whole days are held out because the flights of
+    /// one day share its weather and its congestion.
     pub fn for_date(date: Date) -> Self {
         if date.day_of_year() % 5 == 4 { Self::Test } else { Self::Train }
     }

@@ -15,7 +15,7 @@ const INSTALL_ADVICE: &str =
 /// If Python is missing, is too old or lacks pip. The message states what to install.
 pub fn find_with_pip() -> Result<PathBuf, String> {
     let bundled_python =
-        std::env::current_exe().ok().map(|bundled_python| bundled_python.with_file_name("python3"));
+        std::env::current_exe().ok().map(|program| program.with_file_name("python3"));
     if let Some(bundled_python) = bundled_python.filter(|bundled_python| {
         bundled_python.is_file() && interpreter_problem(bundled_python).is_none()
     }) {

@@ -31,6 +31,7 @@ pub fn write(
     files::make_folder(out)?;
     write_dictionary(&out.join("dictionary.csv"))?;
     let mut test = create(&out.join("test.csv"))?;
+    // Each entry is a carrier, the writer of its training table and the number of rows written.
     let mut train = Vec::new();
     for carrier in carriers {
         let dir = out.join(carrier.to_ascii_lowercase());
@@ -41,7 +42,7 @@ pub fn write(
     let mut test_rows = 0;
     for flight in &tables.flights {
         check_cancelled()?;
-        let Some((_, silo, rows)) = train.iter_mut().find(|(c, ..)| **c == flight.carrier) else {
+        let Some((_, train_writer, rows)) = train.iter_mut().find(|(c, ..)| **c == flight.carrier) else {
             continue;
         };
         let Some(cells) = joined_row(flight, tables, &congestion) else { continue };
@@ -51,14 +52,14 @@ pub fn write(
                 test_rows += 1;
             }
             Split::Train => {
-                silo.write_record(&cells).context("cannot write train.csv")?;
+                train_writer.write_record(&cells).context("cannot write train.csv")?;
                 *rows += 1;
             }
         }
     }
     test.flush().context("cannot write test.csv (is the disk full?)")?;
-    for (_, silo, _) in &mut train {
-        silo.flush().context("cannot write train.csv (is the disk full?)")?;
+    for (_, train_writer, _) in &mut train {
+        train_writer.flush().context("cannot write train.csv (is the disk full?)")?;
     }
     Ok(Counts { train: train.into_iter().map(|(_, _, rows)| rows).collect(), test: test_rows })
 }

@@ -93,7 +93,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
     let mut trainer = trainers::make(trainer, specs, &assets)?;
     let detokenizer = Detokenizer::open(text, &assets).map_err(|e| make_error(e.to_string()))?;
     let has_encoder =
-        matches!(&model.model, ModelSpec::Transformers(value) if value.task() == Task::Seq2seq);
+        matches!(&model.model, ModelSpec::Transformers(spec) if spec.task() == Task::Seq2seq);
     let mut generate_text = |parameters: &[f32]| {
         let tokens = generate_tokens(
             trainer.as_mut(),
@@ -104,8 +104,8 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
         )?;
         let text = detokenizer.decode(&tokens).map_err(|e| make_error(e.to_string()))?;
         // The model is untrusted, so remove control characters before printing its output.
-        let value = text.strip_prefix(' ').filter(|_| options.text.is_none()).unwrap_or(&text);
-        let printable = value.chars().filter(|c| *c == '\n' || is_printable(*c));
+        let output = text.strip_prefix(' ').filter(|_| options.text.is_none()).unwrap_or(&text);
+        let printable = output.chars().filter(|c| *c == '\n' || is_printable(*c));
         Ok::<String, SimulationError>(printable.collect())
     };
     let tuned = generate_text(&parameters)?;
@@ -171,7 +171,8 @@ fn assets(
     ))
 }
 
-/// The texts of a prompt's columns, in their order.
+/// Returns the text for each of the prompt template's `columns`, in order. `given` has the `--ask COLUMN=TEXT`
+/// arguments.
 fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, SimulationError> {
     let make_error = |problem: String| Err(SimulationError::Settings(format!("--ask: {problem}")));
     let pairs: Vec<(&str, &str)> = given.iter().filter_map(|text| text.split_once('=')).collect();
@@ -197,53 +198,53 @@ fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, Si
     }
 }
 
-/// Continues `question` until the model writes `end_tokens` or reaches the token limit, and returns the new tokens.
+/// Continues `prompt` until the model writes `end_tokens` or reaches the token limit, and returns the new tokens.
 fn generate_tokens(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
-    (question, end_tokens): (&[u32], &[u32]),
+    (prompt, end_tokens): (&[u32], &[u32]),
     (text, has_encoder): (&TextSpec, bool),
     options: &Options,
 ) -> Result<Vec<u32>, SimulationError> {
-    let (mut sequence, mut rng) = (question.to_vec(), ChaCha20Rng::seed_from_u64(options.seed));
-    while sequence.len() < question.len() + options.tokens {
+    let (mut sequence, mut rng) = (prompt.to_vec(), ChaCha20Rng::seed_from_u64(options.seed));
+    while sequence.len() < prompt.len() + options.tokens {
         // Drop the oldest tokens that exceed the context.
         let window_start = sequence.len().saturating_sub(text.context as usize);
         // An encoder-decoder model passes the prompt's tokens to its encoder, so the window must keep at least one of
         // them.
         let window_start = if has_encoder {
-            window_start.min(question.len().saturating_sub(1))
+            window_start.min(prompt.len().saturating_sub(1))
         } else {
             window_start
         };
-        let value = |(position, token): (usize, &u32)| {
-            if has_encoder && position < question.len() {
+        let encode_token = |(position, token): (usize, &u32)| {
+            if has_encoder && position < prompt.len() {
                 input_only_token(*token)
             } else {
                 *token as f32
             }
         };
         let input_tokens: Vec<f32> =
-            sequence.iter().enumerate().skip(window_start).map(value).collect();
+            sequence.iter().enumerate().skip(window_start).map(encode_token).collect();
         let rows = Rows::new(&input_tokens, input_tokens.len().max(1))?;
         let logits = trainer.next_logits(parameters, rows)?;
         sequence.push(sample_token(&logits, options.temperature, &mut rng));
         if !end_tokens.is_empty()
             && sequence
-                .get(question.len()..)
+                .get(prompt.len()..)
                 .is_some_and(|generated| generated.ends_with(end_tokens))
         {
             sequence.truncate(sequence.len() - end_tokens.len());
             break;
         }
     }
-    Ok(sequence.split_off(question.len()))
+    Ok(sequence.split_off(prompt.len()))
 }
 
 /// Samples a token from `logits`, or picks the most probable one at temperature 0.
 pub(crate) fn sample_token(logits: &[f32], temperature: f64, rng: &mut impl RngCore) -> u32 {
-    let max_logit = logits.iter().copied().enumerate().filter(|(_, logit)| !logit.is_nan());
-    let Some((best, max_logit)) = max_logit.max_by(|a, b| a.1.total_cmp(&b.1)) else { return 0 };
+    let candidates = logits.iter().copied().enumerate().filter(|(_, logit)| !logit.is_nan());
+    let Some((best, max_logit)) = candidates.max_by(|a, b| a.1.total_cmp(&b.1)) else { return 0 };
     if temperature == 0.0 {
         return best as u32;
     }

@@ -56,7 +56,8 @@ pub struct LearnedTokenizer {
     pub excerpt: String,
 }
 
-/// Generates text and learns the tokenizer. The result is deterministic on one machine.
+/// Generates text and learns the tokenizer. `progress` receives the number of tokens generated so far. The result is
+/// deterministic on one machine.
 ///
 /// # Errors
 /// If the file is not a released decoder, or this build has no libtorch.
@@ -64,14 +65,14 @@ pub fn run(
     options: &Options,
     progress: &dyn Fn(usize),
 ) -> Result<LearnedTokenizer, SimulationError> {
-    let folder = options.model.is_dir();
-    let path = if folder { options.model.join("model.safetensors") } else { options.model.clone() };
+    let is_folder = options.model.is_dir();
+    let path = if is_folder { options.model.join("model.safetensors") } else { options.model.clone() };
     let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
     let (model, parameters) = read_with_description(&path).map_err(|e| refuse(e.to_string()))?;
     let (ModelSpec::Decoder(_), Some(text)) = (&model.model, &model.data.text) else {
         return Err(refuse("is not a decoder: only a language model generates text".into()));
     };
-    // A tokenizer's file lies beside the model that was trained with it.
+    // A tokenizer's file is stored beside the model that was trained with it.
     let model_folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let detokenizer = Detokenizer::open(text, &Assets::new(model_folder.unwrap_or(Path::new("."))));
     let detokenizer = detokenizer.map_err(|e| refuse(e.to_string()))?;

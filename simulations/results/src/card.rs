@@ -30,7 +30,8 @@ pub fn build(replayed: &Replay) -> Result<ModelCard, SimulationError> {
     Ok(card)
 }
 
-/// Verifies a stored card against the run, and its Markdown page, if present, against the card. Returns the card.
+/// Verifies a stored card against the run. If the card's Markdown page is present, verifies that it matches the card.
+/// Returns the card.
 ///
 /// # Errors
 /// [`SimulationError::Evidence`] with the first mismatch.
@@ -82,8 +83,8 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     let stated_fairness =
         stated.get("fairness").and_then(|value| serde_json::from_value(value.clone()).ok());
     let mut derived = build(replayed)?.with_stated_fairness(stated_fairness);
-    // Releases up to manifest version 12 wrote cards without calibration metrics. Cards of later jobs must include
-    // them.
+    // Software versions up to manifest version 12 wrote cards without calibration metrics. Cards of later jobs must
+    // include them.
     let may_be_older = replayed.job.manifest().version <= Version::TWELVE.number();
     if may_be_older && stated.get("calibration").is_none() {
         derived.calibration = None;

@@ -1,7 +1,7 @@
 //! Turns the evidence of a run into its results folder ([`finish`]), and verifies runs and signed releases.
 //!
-//! It works on evidence alone and treats simulated and real runs alike. Loops over records or parameters belong in
-//! `tributary-analysis`: this crate is compiled with little optimisation.
+//! This crate works on evidence alone and treats simulated and real runs alike. Loops over records or parameters belong
+//! in `tributary-analysis`: this crate is compiled with little optimisation.
 
 pub mod card;
 pub mod finish;

@@ -1,6 +1,7 @@
 //! The lineage of the model that a replayed run released.
 //!
-//! The part that stems from an earlier job is proved by that job's evidence.
+//! If the run continued an earlier job's model, that part of the lineage is verified against the earlier job's
+//! evidence.
 
 use tributary_evidence::{sources, withdrawals};
 use tributary_model_files::provenance::Lineage;

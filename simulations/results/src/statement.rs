@@ -16,7 +16,7 @@ use tributary_federation::error::{SimulationError, read_text};
 /// Name of the statement in a results folder.
 pub const FILE: &str = "privacy-statement.json";
 
-/// The suffix with which earlier releases marked the software version in a simulation's privacy statement.
+/// The suffix with which earlier versions of Tributary marked the software version in a simulation's privacy statement.
 /// It is stored and read back: never reword it.
 const SIMULATED: &str =
     " (SIMULATION: noise from a public seed; nothing this run put out is protected)";

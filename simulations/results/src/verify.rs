@@ -20,12 +20,13 @@ use crate::{card, finish, statement};
 #[derive(Debug)]
 pub struct Verdict {
     replay: Replay,
+    /// The path of the verified privacy statement, with its epsilon if it claims differential privacy.
     statement: Option<(PathBuf, Option<f64>)>,
     model: Option<PathBuf>,
     card: Option<PathBuf>,
     /// Number of source statements.
     sources: usize,
-    /// Agencies without a source statement, although others have one.
+    /// Agencies that lack a source statement. Empty if no agency has one.
     without_source: Vec<String>,
     /// Agencies that have withdrawn the dataset since the run.
     withdrawn: Vec<String>,
@@ -37,7 +38,7 @@ pub struct Verdict {
     not_checked: Option<String>,
 }
 
-/// Verifies the run in `dir` (or in `dir/run`), the statement, and the model file and its card beside it.
+/// Verifies the run in `dir` (or in `dir/run`), its privacy statement, and the model file and model card in `dir`.
 ///
 /// Without `statement`, the one in `dir` is checked if there is one.
 ///
@@ -172,7 +173,7 @@ impl fmt::Display for Verdict {
         }
         writeln!(
             f,
-            "record      {} entries: chain and aggregator's signatures hold; head {}",
+            "record      {} entries: hash chain and aggregator's signatures are valid; head {}",
             job_log.head.length, job_log.head.hash
         )?;
         let (rounds, quorum) = (job_log.rounds.len(), plan.thresholds.quorum);
@@ -263,7 +264,7 @@ impl fmt::Display for Verdict {
             ),
             Some((path, None)) => write!(
                 f,
-                "statement   {}: holds, and promises no differential privacy",
+                "statement   {}: is valid, and promises no differential privacy",
                 path.display()
             ),
             None => write!(f, "statement   none given; not checked"),

@@ -1,6 +1,7 @@
 //! A scenario: one TOML file that specifies a job, its data, and any faults or attacks.
 //!
-//! Parses and checks; runs nothing. Paths are relative to the scenario's own folder.
+//! This module parses and validates scenarios and prepares their tables, but does not run them. Paths are relative to
+//! the scenario's own folder.
 
 use std::path::{Path, PathBuf};
 
@@ -43,7 +44,7 @@ pub struct Scenario {
     pub canaries: Option<Canaries>,
     /// The folder of the job's tokenizer and base model, if it is not `assets` beside the agencies' tables.
     pub assets: Option<PathBuf>,
-    /// The file as it was read.
+    /// The original text of the scenario file.
     pub text: String,
 }
 
@@ -167,7 +168,7 @@ impl Scenario {
         };
         // Partitions go to a new folder, so look for assets beside the source table.
         let assets_beside_table = match &source {
-            DataSource::Partition(partition) => partition.table.parent().map(|to| to.join(ASSETS)),
+            DataSource::Partition(partition) => partition.table.parent().map(|dir| dir.join(ASSETS)),
             _ => None,
         };
         let assets = assets.or(base).or(assets_beside_table);
@@ -239,7 +240,7 @@ impl Scenario {
                 if own_tables.unsplit_tables(agencies).is_some() {
                     on_note("the folder has no test.csv, so a fifth of each agency's records is held out".to_owned());
                 }
-                // Never modify the user's own folder.
+                // The tables are used in place, so return before any step that could modify the user's own folder.
                 if data == own_tables.original_dir() {
                     return Ok(data.with_assets(assets));
                 }
@@ -432,7 +433,8 @@ mod tests {
             let read = data.load(agencies, spec).map(|tables| tables.test.len());
             read.map_err(|error| scenario.explain_error(error, spec).to_string())
         };
-        // The tokenizer is found first in the table's own folder, and then in the default `assets` subfolder.
+        // With `assets = "."`, the tokenizer is found beside the table. By default it must be in the `assets`
+        // subfolder.
         assert!(load("assets = \".\"").unwrap() > 0);
         let problem = load("").unwrap_err();
         assert!(problem.contains("which is not a folder: put them there"), "{problem}");
@@ -448,8 +450,8 @@ mod tests {
         assert!(
             matches!(toy.source, DataSource::Synthetic(_)) && !toy.conditions.faults.is_empty()
         );
-        for text in ["babble.toml", "gaps.toml"] {
-            let scenario = Scenario::load(&folder.join(text)).unwrap();
+        for file_name in ["babble.toml", "gaps.toml"] {
+            let scenario = Scenario::load(&folder.join(file_name)).unwrap();
             assert!(matches!(scenario.source, DataSource::SyntheticText(_)));
         }
         let income = Scenario::load(&folder.join("states.toml")).unwrap();
@@ -457,7 +459,7 @@ mod tests {
         let backdoor = Scenario::load(&folder.join("backdoor.toml")).unwrap();
         assert!(matches!(backdoor.source, DataSource::Partition(_)));
         let [poisoning_attack, scaling_attack] = &backdoor.conditions.attacks[..] else {
-            panic!("two attacks")
+            panic!("expected two attacks")
         };
         assert_eq!(
             (poisoning_attack.agencies.len(), &poisoning_attack.agencies),
@@ -488,6 +490,7 @@ mod tests {
             ("a100", 100)
         );
         assert_eq!(scenario.conditions.attacks[0].agencies, [6]);
+        // The job's learning rate of 1 is divided by the cohort's share of the agencies, 80 of 100.
         assert_eq!(scenario.job.training.learning_rate, 1.25);
         for (from, to, expected) in [
             (
@@ -534,7 +537,7 @@ mod tests {
         let each = "records = [6000, 4500, 3000, 1500, 600]";
         assert!(TOY.contains(each));
         let scenario = load(&TOY.replace(each, "records = 200")).unwrap();
-        let DataSource::Synthetic(synthetic) = &scenario.source else { panic!("synthetic") };
+        let DataSource::Synthetic(synthetic) = &scenario.source else { panic!("expected synthetic data") };
         assert_eq!(synthetic.records.expand(5), Ok(vec![200; 5]));
     }
 

@@ -25,11 +25,11 @@ pub(super) struct Extras<'a> {
 /// The observations recorded while a table is read.
 #[derive(Debug, Default)]
 pub(super) struct TableObservations {
-    /// Rows of the table.
+    /// Number of rows in the table.
     pub(super) rows: usize,
     /// The text of the identifier's column in each row.
     pub(super) ids: Vec<Vec<u8>>,
-    /// The numbers found in each of the model's columns.
+    /// The count and range of the numbers in each of the model's columns.
     pub(super) ranges: Vec<NumberRange>,
     /// The model's columns as numbers, row by row. A cell that is not a number gives NaN.
     pub(super) numbers: Vec<f64>,
@@ -39,7 +39,7 @@ pub(super) struct TableObservations {
     pub(super) without_text: Vec<usize>,
     /// The exposure of each row, 1 where its cell is empty. Empty if the table has no such column.
     pub(super) exposures: Vec<f64>,
-    /// Rows whose cell gives an exposure.
+    /// Number of rows that have an exposure.
     pub(super) given_exposures: usize,
     /// The first line whose exposure is negative or not a number.
     pub(super) bad_exposure: Option<u64>,
@@ -59,7 +59,7 @@ pub(super) struct LabelledTable<'a> {
     exposure: Option<&'a str>,
     extras: Extras<'a>,
     reads_text: bool,
-    /// The label's place among the selected columns.
+    /// The label's index among the selected columns.
     label: Option<usize>,
     /// The current source row: the model's columns, then the exposure, then the identifier.
     row: Row,

@@ -1,7 +1,7 @@
 //! Computes a released model's predictions, or its inputs, for the rows of a table.
 //!
-//! The code is the same as for evaluating a run, except that rows need no label and there is no limit per person. This
-//! module reads the model's file and runs no federation.
+//! The code is the same as for evaluating a run, except that rows need no label and the limit on records per person
+//! does not apply. This module reads the model's file and runs no federation.
 
 mod booster;
 mod labelled;
@@ -70,6 +70,7 @@ pub struct Options {
 /// trainer is unavailable.
 pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, SimulationError> {
     let Options { table, model: path, out, id, inputs, xgboost, assets, format } = options;
+    // The check names scenario settings, such as `tables.decimal`. Report the matching option, `--decimal`, instead.
     let check = format.check();
     check.map_err(|problem| SimulationError::Settings(problem.replacen("tables.", "--", 1)))?;
     if id.is_some() && is_npy_path(out) {

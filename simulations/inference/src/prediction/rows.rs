@@ -37,7 +37,8 @@ pub(super) fn load_any(
     let mut found = load(table, first, spec, assets);
     for format in others.iter().filter(|format| *format != first) {
         let Err(SimulationError::Data(problem)) = &found else { break };
-        // If the error only asks for a setting that the next format supplies, report the next format's error.
+        // If the error asks for a format setting, which the next format may supply, use the next format's result even
+        // if it is an error too.
         let asks_for_setting =
             ["[tables]", "tables.columns"].iter().any(|part| problem.contains(part));
         let next = load(table, format, spec, assets);

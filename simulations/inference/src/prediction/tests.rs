@@ -31,7 +31,8 @@ fn example_model() -> ModelDescription {
     }
 }
 
-/// Writes `table` to the file `name` and predicts its rows. Returns the output file's contents and the warnings.
+/// Writes `table` to the file `name` and predicts its rows. Returns the contents of the output file `out`, and the
+/// warnings. `inputs` is the option `--inputs`.
 fn predict_table(
     model: &ModelDescription,
     (name, table): (&str, &str),
@@ -128,13 +129,13 @@ fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
     let mut trainer = trainers::make(TrainerKind::Reference, specs, &Assets::none()).unwrap();
     let predictions =
         predict(trainer.as_mut(), &parameters, &data, &rows, &model.normalisation).unwrap();
-    let (written, _) = predict_table(&model, ("rows.csv", ROWS), ("said.csv", false)).unwrap();
+    let (written, _) = predict_table(&model, ("rows.csv", ROWS), ("predictions.csv", false)).unwrap();
     assert_eq!(
         read(written),
         (["no", "flu", "cold"].map(str::to_owned).to_vec(), predictions.clone())
     );
 
-    let (array, _) = predict_table(&model, ("rows.csv", ROWS), ("said.npy", false)).unwrap();
+    let (array, _) = predict_table(&model, ("rows.csv", ROWS), ("predictions.npy", false)).unwrap();
     let (header, values) = array.split_at(array.len() - 4 * predictions.len());
     assert!(header.len().is_multiple_of(64) && header.ends_with(b"\n"));
     let length = usize::from(u16::from_le_bytes([header[8], header[9]]));
@@ -149,8 +150,8 @@ fn decimal_commas_are_read_and_unknown_categories_are_reported() {
     let model = example_model();
     let inputs = |name, table| predict_table(&model, (name, table), ("inputs.csv", true)).unwrap();
     let (reference, _) = inputs("a.csv", "age,town,p0,p1\n31.5,Oslo,0,4\n20.25,Paris,1,2\n");
-    let (saved, notes) = inputs("a.csv", "age;town;p0;p1\n31,5;Oslo;0;4\n20,25;Paris;1;2\n");
-    assert_eq!(read(reference), read(saved));
+    let (with_decimal_commas, notes) = inputs("a.csv", "age;town;p0;p1\n31,5;Oslo;0;4\n20,25;Paris;1;2\n");
+    assert_eq!(read(reference), read(with_decimal_commas));
     assert_eq!(notes, ["the model knows none of the values in \"town\""]);
 }
 
@@ -175,6 +176,7 @@ fn format_errors_recommend_command_line_options() {
         )
     };
     let (reference, _) = read_by("", "age,town,p0,p1\n1.204,Köln,0,4\n".as_bytes()).unwrap();
+    // Each case is a table, the advice expected in its error, and the setting that makes it readable, if any.
     for (table, option, settings) in [
         (
             &b"age,town,p0,p1\n1.204,K\xf6ln,0,4\n"[..],
@@ -208,13 +210,13 @@ fn table_format_defaults_to_that_of_the_run() {
     };
     let reference = "age,town,p0,p1\n31,Köln,0,4\n,Bern,1,2\n".as_bytes();
     let expected = inputs("rows.csv", reference, "");
-    let run = |settings: &str| {
+    let set_run_format = |settings: &str| {
         let format = toml::from_str(settings).unwrap();
         let example = serde_json::from_str(include_str!("summary.json")).unwrap();
         let summary = Summary { tables: Some(format), ..example };
         summary.write(&dir.path().join(summary::FILE)).unwrap();
     };
-    run(
+    set_run_format(
         "encoding = \"windows-1252\"\nmissing = [\"-99\"]\ncolumns.age.expr = \"years(born, seen)\"",
     );
     let raw = b"born;seen;town;p0;p1\n1.2.1990;1.3.2021;K\xf6ln;0;4\n-99;1.3.2021;Bern;1;2\n";
@@ -224,7 +226,7 @@ fn table_format_defaults_to_that_of_the_run() {
     assert_eq!(inputs("rows.csv", preprocessed, ""), expected);
     assert_ne!(inputs("rows.csv", preprocessed, "missing = [\"unknown\"]"), expected);
     // Tables that the run itself wrote are not converted again.
-    run("columns.age.scale = 2.0");
+    set_run_format("columns.age.scale = 2.0");
     assert_eq!(inputs("data/test.csv", reference, ""), expected);
     let halved = "age,town,p0,p1\n15.5,Köln,0,4\n,Bern,1,2\n".as_bytes();
     assert_eq!(inputs("rows.csv", halved, ""), expected);
@@ -268,7 +270,7 @@ fn id_column_is_copied_before_each_prediction() {
 #[test]
 fn invalid_tables_and_incomplete_models_are_rejected() {
     let refused = |model: &ModelDescription, table| {
-        predict_table(model, ("rows.csv", table), ("said.csv", false)).unwrap_err().to_string()
+        predict_table(model, ("rows.csv", table), ("predictions.csv", false)).unwrap_err().to_string()
     };
     let missing = refused(&example_model(), "age,towns,p0,p1\n1,Rome,1,1\n");
     assert!(missing.contains("no column \"town\"; did you mean \"towns\"?"), "{missing}");
@@ -296,7 +298,7 @@ fn target_columns_may_be_absent_from_the_table() {
     let (names, values) = read(predict_table(&model, table, ("inputs.csv", true)).unwrap().0);
     assert_eq!(names, ["age", "town=Bern", "town=Rome", "p0"]);
     assert_eq!(values[1..], [0.0, 1.0, 0.75]);
-    let refused = predict_table(&model, table, ("said.csv", false)).unwrap_err().to_string();
+    let refused = predict_table(&model, table, ("predictions.csv", false)).unwrap_err().to_string();
     assert!(refused.contains("predicts numbers and has no label"), "{refused}");
 }
 
@@ -306,7 +308,7 @@ fn predictions_and_warnings(
     name: &str,
     table: &str,
 ) -> (Vec<f32>, Vec<String>) {
-    let (written, warnings) = predict_table(model, (name, table), ("said.csv", false)).unwrap();
+    let (written, warnings) = predict_table(model, (name, table), ("predictions.csv", false)).unwrap();
     (read(written).1, warnings)
 }
 
@@ -377,11 +379,11 @@ fn every_row_gets_a_count_whatever_its_exposure() {
     assert_eq!(found[2..], [found[0], 0.0]);
     assert!(warnings.len() == 1 && warnings[0].contains("empty in 1 of the rows"), "{warnings:?}");
     for (name, table) in [("a.csv", "age\n30\n"), ("a.jsonl", "{\"age\":30}\n")] {
-        let (unexposed, warnings) = predictions_and_warnings(&model, name, table);
-        assert_eq!(unexposed, found[..1]);
+        let (without_exposure, warnings) = predictions_and_warnings(&model, name, table);
+        assert_eq!(without_exposure, found[..1]);
         assert!(warnings[0].contains("no column \"days\""), "{warnings:?}");
     }
-    let refused = predict_table(&model, ("a.csv", "age,days\n30,-1\n"), ("said.csv", false));
+    let refused = predict_table(&model, ("a.csv", "age,days\n30,-1\n"), ("predictions.csv", false));
     assert!(refused.unwrap_err().to_string().contains("line 2: the exposure \"days\""));
 }
 

@@ -20,8 +20,9 @@ const QUEUE_LIMITS: (u64, u64) = (32, 1 << 25);
 /// A thread that evaluates submitted states.
 pub struct BackgroundEvaluator {
     schedule: CurveSchedule,
-    /// Completed rounds of the last submitted state.
+    /// Number of completed rounds in the last submitted state.
     last_round: Option<u32>,
+    /// The queue of states to evaluate, each as its number of completed rounds, parameters and normalisation.
     states: SyncSender<(u32, Vec<f32>, Normalisation)>,
     /// The round under evaluation, with the completed and total record counts.
     progress: Receiver<(u32, usize, usize)>,

@@ -101,8 +101,8 @@ impl<'a> ReplayEvaluator<'a> {
         Ok(mean)
     }
 
-    /// Returns the fraction of triggered records that are predicted as the backdoor's target, averaged over
-    /// personalised models if there are any.
+    /// Returns the fraction of the records with the backdoor's trigger that are predicted as the backdoor's target,
+    /// averaged over personalised models if there are any.
     pub(super) fn backdoor_success(
         &mut self,
         run: &RunDir,

@@ -56,7 +56,7 @@ pub struct FinishTask<'a> {
     pub job: &'a JobSpec,
     /// Where the job was read from, for messages.
     pub job_path: &'a Path,
-    /// The tables.
+    /// The folder with the agencies' training tables and the test table.
     pub data: &'a DataDir,
     /// Results folder.
     pub out: &'a Path,
@@ -152,7 +152,7 @@ fn finish_with(
     Ok(summary)
 }
 
-/// Produces all results except the summary file, the report and [`FinishTask::with_trees`].
+/// Produces all results except the summary file, the report and the tree comparison ([`FinishTask::with_trees`]).
 fn compute_results(
     task: &FinishTask<'_>,
     (tables, model_evaluator): (&Tables, Option<ModelEvaluator>),

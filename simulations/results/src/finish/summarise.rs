@@ -21,8 +21,8 @@ use crate::summary::{
     ReleasedModelChoice, RoundMillis, Summary,
 };
 
-/// Builds the summary of a verified run. The caller adds the `finish` and `total` timings, the backdoor success rate
-/// and the feature effects.
+/// Builds the summary of a verified run. The caller adds the `finish` and `total` timings, the backdoor success rate,
+/// the feature effects, the canaries and the tree comparison.
 pub(super) fn summarise(
     task: &FinishTask<'_>,
     replayed: &Replay,
@@ -153,7 +153,7 @@ pub(super) fn summarise(
     Ok(Summary { remarks: remarks(replayed, &summary, defaults.as_ref()), ..summary })
 }
 
-/// Returns the primary metric of each baseline that was trained on the same records.
+/// Returns the primary metric of each baseline in `ranked`, and the name of the best one.
 fn baseline_metrics(ranked: &RankedBaselines) -> Option<Models> {
     let quality = |model: &BaselineResult| {
         Some((model.name.to_owned(), tree_comparison::primary_metric(model.evaluations.first()?)?))

@@ -1,5 +1,5 @@
-//! Trains boosted trees for comparison with a network, in a separate simulated federation with the same agencies,
-//! records and privacy guarantee.
+//! Trains boosted trees for comparison with a neural network, in a separate simulated federation with the same
+//! agencies, records and privacy guarantee.
 //!
 //! This helps users choose a model family. The trees use default hyperparameters, so nothing is tuned for the
 //! comparison.
@@ -15,7 +15,7 @@ use tributary_training::Evaluation;
 
 use super::{FinishTask, ModelEvaluator, ReplayEvaluator};
 
-/// Sections that are specific to the job's own model.
+/// Sections of the job file that are specific to its own model, and are left out of the tree job.
 const MODEL_SECTIONS: [&str; 6] =
     ["training", "evaluation", "fairness", "repair", "attribution", "study"];
 

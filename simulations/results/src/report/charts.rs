@@ -17,15 +17,15 @@ pub fn learning_curve(summary: &Summary) -> Chart {
     let silo =
         summary.best_silo().map(|(name, best)| Mark::new(format!("best alone ({name})"), best, 3));
     let baseline_marks: Vec<Mark> = pooled.into_iter().chain(silo).collect();
-    let key_values =
+    let final_and_baselines =
         || baseline_marks.iter().filter_map(|level| level.value).chain([summary.quality()]);
-    let (min_key, max_key) = min_max(key_values());
+    let (min_reference, max_reference) = min_max(final_and_baselines());
     let (lowest, highest) =
-        min_max(summary.learning_curve.iter().map(|p| p.quality()).chain(key_values()));
+        min_max(summary.learning_curve.iter().map(|p| p.quality()).chain(final_and_baselines()));
     let (range, direction) = if summary.less_is_better() {
-        ((lowest, highest.min(ERROR_AXIS_FACTOR * max_key)), "falls")
+        ((lowest, highest.min(ERROR_AXIS_FACTOR * max_reference)), "falls")
     } else {
-        ((lowest.max(min_key - AXIS_MARGIN_BELOW), highest), "rises")
+        ((lowest.max(min_reference - AXIS_MARGIN_BELOW), highest), "rises")
     };
     let (metric_name, last, count) = (summary.metric_name(), summary.quality(), summary.rounds);
     let first = summary.learning_curve.first().map_or(last, |p| p.quality());
@@ -61,7 +61,7 @@ pub fn comparison(summary: &Summary, pooled: f64) -> Chart {
     Chart { marks, origin, ..Chart::new(format!("test {} ({scale})", summary.metric_name()), "") }
 }
 
-/// The seconds of each phase, in the order in which they happen.
+/// Charts the duration of each phase, in chronological order.
 pub fn time(summary: &Summary) -> Chart {
     const ORDER: [&str; 6] = ["setup", "build", "data", "enrol", "train", "finish"];
     let phases = summary.seconds.iter().filter(|(name, _)| *name != "total");
@@ -74,7 +74,7 @@ pub fn time(summary: &Summary) -> Chart {
     Chart { marks, ..Chart::new("Seconds by phase", "") }
 }
 
-/// `75 s` as `1 min 15 s`.
+/// Formats a duration, for example 75 seconds as `1 min 15 s`.
 pub fn format_duration(seconds: f64) -> String {
     if seconds < 60.0 {
         return format!("{seconds:.1} s");

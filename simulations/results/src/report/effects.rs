@@ -13,7 +13,7 @@ use crate::summary::Summary;
 const MAX_NAMED_COLUMNS: usize = 5;
 /// Maximum columns in the bar chart.
 const MAX_BARS: usize = 15;
-/// Curves shown without expanding the details.
+/// Number of curves that are always visible. The others are in a collapsed `details` element.
 const VISIBLE_CURVES: usize = 4;
 
 /// Renders the section, which is empty for models without tabular features.
@@ -164,6 +164,7 @@ mod tests {
             assert!(page.contains(part), "{part}: {page}");
         }
         assert!(!page.contains("<age>") && !page.contains("NaN") && !page.contains("<details"));
+        // Each of the three charts is drawn twice, for wide and for narrow screens.
         assert_eq!((page.matches("role=\"img\"").count(), page.matches("<desc").count()), (6, 6));
     }
 

@@ -9,7 +9,7 @@ use tributary_render::{Column, table};
 
 use crate::summary::Summary;
 
-/// The section; empty unless there are several evaluations.
+/// Renders the section, which is empty unless there are several evaluations.
 pub fn section(s: &Summary) -> Markup {
     if s.evaluations.len() < 2 {
         return Markup::default();
@@ -46,7 +46,7 @@ pub fn section(s: &Summary) -> Markup {
         }
     };
     let row = |point: &EvaluationPoint| {
-        let too_noisy_cells = || vec!["drowned in noise".to_owned()];
+        let too_noisy_cells = || vec!["too noisy to estimate".to_owned()];
         let mut cells = point.measured.as_ref().map_or_else(too_noisy_cells, figures);
         cells.resize(names.len(), String::new());
         cells.insert(0, point.trained.to_string());
@@ -89,7 +89,7 @@ fn outcome(summary: &Summary) -> String {
     selection + if released.stopped_early { &stopped } else { "" }
 }
 
-/// Charts the primary metric by secure round, with confidence intervals.
+/// Charts the primary metric by round, with confidence intervals.
 fn chart(summary: &Summary) -> String {
     let figure = |metrics: &EvaluationMetrics| match summary.test_auc {
         _ if summary.amounts.is_some() => metrics.misses.and_then(|errors| errors.explained),
@@ -158,7 +158,7 @@ mod tests {
         let page = section(&summary).into_string();
         for part in [
             "0.640, 95 % interval 0.620 to 0.660, released",
-            "drowned in noise",
+            "too noisy to estimate",
             "best evaluation by log_loss, after 4 training rounds",
             "The job ended early",
             "412",
@@ -170,9 +170,9 @@ mod tests {
             2,
             "the chart is drawn twice, for wide and for narrow screens"
         );
-        let mut less_is_better = regression_example();
-        less_is_better.evaluations = [point(2, 0.0), point(4, 0.0)].to_vec();
-        let page = section(&less_is_better).into_string();
+        let mut regression = regression_example();
+        regression.evaluations = [point(2, 0.0), point(4, 0.0)].to_vec();
+        let page = section(&regression).into_string();
         assert!(
             page.contains(">mean squared error</th></tr></thead>")
                 && page.contains("0.5000 \u{b1} 0.0200")

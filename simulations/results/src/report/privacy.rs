@@ -25,7 +25,7 @@ pub fn spent(s: &Summary) -> Markup {
         };
     };
     let plan = s.planned_epsilon.unwrap_or(epsilon);
-    let shown = s.epsilon_by_round.last().copied().unwrap_or_default();
+    let logged = s.epsilon_by_round.last().copied().unwrap_or_default();
     html! {
         section id="privacy-spent" {
             h2 { "Privacy spent" }
@@ -38,7 +38,7 @@ pub fn spent(s: &Summary) -> Markup {
             (PreEscaped(rounds::spent_chart(&s.epsilon_by_round, plan).html("privacy")))
             p {
                 (format!(
-                    "The job log shows {} attempts, which cost epsilon {shown:.2}. The privacy statement reports the \
+                    "The job log shows {} attempts, which cost epsilon {logged:.2}. The privacy statement reports the \
                      {plan:.2} that the agencies reserved, because only the aggregator vouches for the job log.",
                     s.attempts
                 ))

@@ -79,7 +79,7 @@ pub fn remarks(summary: &Summary) -> Markup {
     }
 }
 
-/// Learning curve.
+/// Renders the learning curve as a chart and a table.
 pub fn learning(s: &Summary) -> Markup {
     let metric_heading = format!("test {}", s.metric_name());
     let mut columns = vec![Number("round"), Number(&metric_heading)];
@@ -263,7 +263,7 @@ pub fn agencies(summary: &Summary) -> Markup {
     let columns = [
         (Text("agency"), true),
         (Number("declared records"), true),
-        // These columns are omitted without baselines.
+        // The flag is whether the column is shown. The next three are omitted without baselines.
         (Text("best local model"), has_models && has_silos),
         (Number(&alone), has_silos),
         (Number("gained by joining"), has_silos),
@@ -285,7 +285,7 @@ pub fn agencies(summary: &Summary) -> Markup {
     };
     let rows: Vec<Vec<Markup>> = summary.agencies.iter().map(row).collect();
     let columns: Vec<_> =
-        columns.iter().filter(|(_, there)| *there).map(|(column, _)| *column).collect();
+        columns.iter().filter(|(_, is_shown)| *is_shown).map(|(column, _)| *column).collect();
     html! {
         section id="agencies" { h2 { "The agencies" } (table("The agencies", &columns, &rows)) }
     }

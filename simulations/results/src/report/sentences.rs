@@ -1,6 +1,6 @@
 //! The report's sentences that depend on the outcome of a run, whether good or bad.
 
-/// `12345` as `12,345`.
+/// Formats `12345` as `12,345`.
 pub use tributary_value::number::format_thousands;
 
 use crate::summary::Summary;
@@ -31,7 +31,7 @@ const NOT_BETTER: &str = "In this run it does not beat the best agency alone.";
 /// A loss counts as equal to another if it is higher by at most this share.
 const LOSS_TOLERANCE: f64 = 0.01;
 
-/// The headline.
+/// Returns the report's headline, which states the privacy guarantee and how the model compares with the baselines.
 pub fn headline(summary: &Summary) -> String {
     let (n, private) = (summary.agencies.len(), summary.epsilon.is_some());
     let privacy_phrase = if private {
@@ -148,8 +148,8 @@ pub fn beats_every_silo(summary: &Summary) -> bool {
     summary.best_silo().is_some_and(|(_, silo)| summary.gain(summary.quality(), silo) > 0.0)
 }
 
-/// Describes an epsilon as a bound on the change in an attacker's odds, `exp(epsilon)`. Above 7, that factor exceeds
-/// 1,000.
+/// Describes an epsilon as a bound on the change in an attacker's odds, `exp(epsilon)`. For an epsilon above 7, that
+/// factor exceeds 1,000.
 pub fn describe_odds(epsilon: f64) -> String {
     match epsilon {
         e if e > 7.0 => "no meaningful protection".to_owned(),

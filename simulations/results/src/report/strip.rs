@@ -11,7 +11,7 @@ const PLOT_RIGHT: f64 = 860.0;
 /// Whether an agency's vector is in a round's sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
-    /// The agency is a survivor.
+    /// The agency's vector is in the sum.
     Survived,
     /// The agency was invited and dropped out.
     DroppedOut,

@@ -88,9 +88,9 @@ pub fn example() -> Summary {
     }
 }
 
-/// Returns the test metrics of two baselines that were trained on the same records.
-fn models(best: &str, trees: f64, network: f64) -> Models {
-    let tried = [("boosted trees".into(), trees), ("logistic regression".into(), network)];
+/// Returns the test metrics of two baselines that were trained on the same records. `best` names the selected one.
+fn models(best: &str, trees: f64, logistic: f64) -> Models {
+    let tried = [("boosted trees".into(), trees), ("logistic regression".into(), logistic)];
     Models { best: best.into(), tried: tried.into() }
 }
 

@@ -16,7 +16,7 @@ use tributary_model_files::hugging_face;
 use super::{DATA, EVIDENCE, files};
 use crate::{finish, summary};
 
-/// Returns the names of such files that a folder may contain.
+/// Returns the paths, relative to `root`, of the files that an early build wrote there. Some of them may not exist.
 pub fn names(root: &Path) -> Result<Vec<String>, SimulationError> {
     let mut found = files(root, &root.join(DATA))?;
     found.retain(|name| name.ends_with(".csv") && is_synthetic(&root.join(name)));
@@ -51,7 +51,7 @@ fn is_evidence(name: &str) -> bool {
     [MANIFEST, JOB_LOG_FILE].contains(&name)
         || folder_patterns
             .iter()
-            .any(|(folder, kind)| name.starts_with(folder) && name.ends_with(kind))
+            .any(|(folder, extension)| name.starts_with(folder) && name.ends_with(extension))
 }
 
 fn is_synthetic(table: &Path) -> bool {

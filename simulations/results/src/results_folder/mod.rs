@@ -1,7 +1,7 @@
 //! The results folder of a run, which the run locks for its duration.
 //!
 //! Files are written to a staging folder and moved into place when complete. An earlier run's files are removed once
-//! the next run has its tables. The user's own files are never overwritten or deleted.
+//! the next run's tables are staged. The user's own files are never overwritten or deleted.
 
 mod legacy;
 mod written_files;
@@ -42,7 +42,7 @@ impl RunFolder {
     /// Opens and locks a results folder, creating it if needed.
     ///
     /// # Errors
-    /// If another run is writing into it, or from the file system.
+    /// If another run is writing into it, or a file operation fails.
     pub fn open(root: &Path) -> Result<Self, SimulationError> {
         let written = WrittenFiles::open("run", root)?;
         let list = written.list();
@@ -53,6 +53,7 @@ impl RunFolder {
             let problem = "another run is writing into this folder: wait for it to end, or name another --out";
             return Err(SimulationError::results(root, problem));
         }
+        // If the list is empty, the folder may contain results of an early version that kept no list.
         if lock.metadata().is_ok_and(|list| list.len() == 0) {
             written.add(&hashes(root, &legacy::names(root)?)?)?;
         }
@@ -76,7 +77,7 @@ impl RunFolder {
     /// Checks before training that the results will not overwrite any of the user's files.
     ///
     /// # Errors
-    /// Names the first conflicting file.
+    /// If a result would overwrite a user's file. The message names the first such file.
     pub fn check(&self) -> Result<(), SimulationError> {
         let mut names = files(&self.root, &self.root.join(EVIDENCE))?;
         names.extend(finish::FILES.map(str::to_owned));
@@ -104,7 +105,8 @@ impl RunFolder {
             return Err(SimulationError::Results { path, problem: problem.to_owned() });
         }
         self.written.check_files(conflicts)?;
-        // Remove in reverse alphabetical order, so that `summary.json`, which marks complete results, goes early.
+        // Remove in reverse alphabetical order, so that `summary.json`, which marks complete results, is removed before
+        // the other results.
         for name in self.written.unmodified()?.iter().rev().filter(|name| !is_input(name)) {
             self.remove(name)?;
         }
@@ -132,7 +134,7 @@ impl RunFolder {
     /// Like [`Self::publish`], but overwrites existing files.
     ///
     /// # Errors
-    /// From the file system.
+    /// If a file operation fails.
     pub fn replace(&self) -> Result<(), SimulationError> {
         let staged_files = self.staged_hashes()?;
         let conflicts = self.conflicting_files(&staged_files)?;
@@ -142,7 +144,7 @@ impl RunFolder {
     /// Registers a file that was written without staging.
     ///
     /// # Errors
-    /// From the file system.
+    /// If a file operation fails.
     pub fn register_file(&self, name: &str) -> Result<(), SimulationError> {
         self.written.add(&hashes(&self.root, [&name.to_owned()])?)
     }
@@ -150,7 +152,7 @@ impl RunFolder {
     /// Records the location of the run's tokenizer and base model, for later predictions.
     ///
     /// # Errors
-    /// From the file system.
+    /// If a file operation fails.
     pub fn record_assets(&self, assets: &Assets) -> Result<(), SimulationError> {
         let assets_file = self.root.join(FOLDER).join(ASSETS);
         match assets.folder().and_then(|folder| folder.canonicalize().ok()) {
@@ -221,8 +223,8 @@ impl Drop for RunFolder {
 
 /// Returns the location of the run's tokenizer and base model, if it still exists.
 pub fn assets(root: &Path) -> Option<PathBuf> {
-    let assets_file = fs::read_to_string(root.join(FOLDER).join(ASSETS)).ok()?;
-    Some(PathBuf::from(assets_file)).filter(|folder| folder.is_dir())
+    let recorded_path = fs::read_to_string(root.join(FOLDER).join(ASSETS)).ok()?;
+    Some(PathBuf::from(recorded_path)).filter(|folder| folder.is_dir())
 }
 
 /// Lists every file at or under `below`, by its path relative to `root`.

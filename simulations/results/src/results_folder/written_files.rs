@@ -37,7 +37,8 @@ impl WrittenFiles {
         Ok(Self { root: root.to_owned(), list: folder.join(command) })
     }
 
-    /// Like [`Self::open`], for a command with these result files. The JSON document must come first.
+    /// Like [`Self::open`], for a command whose result files are `names`. The first name must be that of the command's
+    /// JSON result.
     ///
     /// # Errors
     /// If one of the files belongs to the user.
@@ -49,6 +50,7 @@ impl WrittenFiles {
         let written = Self::open(command, root)?;
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let document = names.first().map(|name| root.join(name));
+        // Early versions kept no list. If the folder has their JSON result, list the existing results and tables.
         if !written.list.exists() && document.is_some_and(|path| is_result_document(&path)) {
             let mut generated = names.clone();
             for folder in FOLDERS {
@@ -73,7 +75,7 @@ impl WrittenFiles {
     /// Checks that none of the named files belongs to the user.
     ///
     /// # Errors
-    /// Names the first file that does.
+    /// If a file belongs to the user. The message names the first such file.
     pub fn check<'a>(
         &self,
         names: impl IntoIterator<Item = &'a String>,
@@ -118,7 +120,7 @@ impl WrittenFiles {
     /// Writes the files, unless one would replace a user's file. Identical files are left untouched.
     ///
     /// # Errors
-    /// As [`Self::check`], or from the file system.
+    /// As [`Self::check`], or if a file operation fails.
     pub fn put(&self, files: &Contents) -> Result<(), SimulationError> {
         let new = files.iter().map(|(name, content)| (name.clone(), sha256(content)));
         let (mut new, existing) = (new.collect::<Hashes>(), hashes(&self.root, files.keys())?);
@@ -156,6 +158,7 @@ impl WrittenFiles {
         Ok((DataDir::new(self.root.join(name)), result))
     }
 
+    /// Reads the list as pairs of path and hash.
     fn listed(&self) -> Result<BTreeSet<(String, String)>, SimulationError> {
         let text = match fs::read_to_string(&self.list) {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),

@@ -12,9 +12,9 @@ use tributary_secagg::VerifyingKey;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SignedKey {
-    /// The key, PEM.
+    /// The public release key in PEM format.
     key: String,
-    /// Ed25519 signature over its hash, hex.
+    /// The aggregator's Ed25519 signature over the hash of `key`, in hex.
     signature: String,
     /// The aggregator's own key in hex. It is untrusted until it has been compared with a known key.
     #[serde(default)]
@@ -22,7 +22,8 @@ struct SignedKey {
 }
 
 /// Verifies a release's key against the aggregator's key, which is `given` by the user (hex or fingerprint) or `known`
-/// from the job's manifest. Returns a message that states any comparison left to the user.
+/// from the job's manifest. Returns the outcome as a message, which asks the user to compare the key manually if none
+/// was given.
 ///
 /// # Errors
 /// If the key is not certified by that aggregator. The message names the file and the problem.

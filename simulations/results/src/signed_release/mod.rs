@@ -22,7 +22,7 @@ use crate::card;
 pub struct Request<'a> {
     /// The folder of the signed release.
     pub dir: &'a Path,
-    /// The aggregator's key, hex, or its fingerprint.
+    /// The aggregator's public key in hex, or its fingerprint.
     pub aggregator_key: Option<&'a str>,
     /// Evidence from which the lineage, card and model are recomputed: that of the job, and of any jobs that it
     /// continued.
@@ -53,6 +53,7 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     let mut files = read(request.dir, &mut verdict)?;
     let checked = provenance::check(&files, &provenance::verify_release);
     verdict.findings.extend(checked.findings.iter().map(Finding::to_string));
+    // The signature file is not one of the signed files.
     let count = files.len().saturating_sub(1);
     verdict.record_check("files", format!("{count}, each as it was signed, and all about one job"));
     if let Some(at) = &checked.released_at {

@@ -18,7 +18,7 @@ use crate::{card, lineage, verify};
 /// the aggregator's key from the manifest of the release's own job.
 ///
 /// # Errors
-/// If a file cannot be read, or there is no evidence where it should be.
+/// If a file cannot be read, or a folder in `request.evidence` contains no evidence.
 pub fn check(
     request: &Request<'_>,
     stated: &Lineage,

@@ -37,14 +37,14 @@ pub struct Summary {
     pub agencies: Vec<String>,
     /// Declared records of each agency.
     pub declared_records: BTreeMap<String, u64>,
-    /// Certified secure rounds, the statistics round included.
+    /// Number of certified rounds, including the statistics round.
     pub rounds: u32,
     /// Number of training rounds among `rounds`.
     pub training_rounds: u32,
     /// Whether the job's rounds and learning rate are at least those that it would get by default.
     #[serde(default, skip_serializing_if = "is_false")]
     pub default_training: bool,
-    /// Attempts of all rounds.
+    /// Total number of attempts over all rounds.
     pub attempts: u32,
     /// Names of the survivors, a list per certified round.
     pub survivors: Vec<Vec<String>>,
@@ -52,7 +52,7 @@ pub struct Summary {
     pub dropped: BTreeMap<u32, Vec<String>>,
     /// Minimum number of survivors whose sum is unmasked.
     pub min_survivors: u16,
-    /// Colluding agencies that the protocol tolerates.
+    /// Number of colluding agencies that the protocol tolerates.
     pub colluders: u16,
     /// Whether the target is a time to an event. Every AUC is then Harrell's concordance, and accuracy covers only the
     /// records whose outcome at the end of the last interval is known (not censored).
@@ -74,12 +74,11 @@ pub struct Summary {
     /// the test table. Absent for models without a label, and where each agency keeps a model of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calibration: Option<Calibration>,
-    /// Records of the test table.
+    /// Number of records in the test table.
     pub test_records: u64,
     /// Test metrics during training.
     pub learning_curve: Vec<CurvePoint>,
-    /// Quality of the released model on the agencies' own held-out records, as an evaluation round
-    /// released it.
+    /// Quality of the released model on the agencies' own held-out records, as measured by an evaluation round.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_out: Option<Quality>,
     /// Every evaluation round, with intervals.
@@ -162,15 +161,15 @@ pub struct Summary {
     pub clip_norm: f64,
     /// Number of model parameters.
     pub parameters: u64,
-    /// The personalised tensors. The federation's quality is then the mean over the
-    /// agencies' own models.
+    /// Names of the personalised tensors. If there are any, the federation's metrics are means over the agencies' own
+    /// models.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
     /// Uploaded bytes per shared parameter, survivor and training round, including protocol messages.
     pub bytes_up_per_parameter: f64,
     /// Duration of a secure round.
     pub round_millis: RoundMillis,
-    /// The scenario's table format settings, which are reused for tables to predict.
+    /// The scenario's table format settings, which `simulate predict` uses as its defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tables: Option<TableFormat>,
     /// Descriptions of the scenario's partition, participation, attacks and defence.
@@ -252,7 +251,7 @@ pub struct MetricByModel {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CurvePoint {
-    /// Secure rounds applied.
+    /// Number of rounds completed at this point.
     pub round: u32,
     /// AUC on the test table; absent unless the label is binary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -310,10 +309,10 @@ impl Summary {
         })
     }
 
-    /// Writes the file, keys in order.
+    /// Writes the summary as JSON, with the fields in declaration order.
     ///
     /// # Errors
-    /// From the file system.
+    /// If the file cannot be written.
     pub fn write(&self, path: &Path) -> Result<(), SimulationError> {
         write_file(path, &to_json_bytes(self)?)
     }
@@ -435,10 +434,10 @@ mod tests {
 
     #[test]
     fn quantiles_are_nearest_ranks() {
-        let value = |n: u32| RoundMillis::from_durations((1..=n).rev().map(f64::from).collect());
-        assert_eq!(value(0), RoundMillis { median: 0.0, p95: 0.0 });
-        assert_eq!(value(1), RoundMillis { median: 1.0, p95: 1.0 });
-        assert_eq!(value(100), RoundMillis { median: 50.0, p95: 95.0 });
+        let quantiles_up_to = |n: u32| RoundMillis::from_durations((1..=n).rev().map(f64::from).collect());
+        assert_eq!(quantiles_up_to(0), RoundMillis { median: 0.0, p95: 0.0 });
+        assert_eq!(quantiles_up_to(1), RoundMillis { median: 1.0, p95: 1.0 });
+        assert_eq!(quantiles_up_to(100), RoundMillis { median: 50.0, p95: 95.0 });
     }
 
     #[test]

@@ -75,9 +75,9 @@ impl Convergence {
         else {
             return Self::Unknown;
         };
-        let losses: Vec<_> = points.iter().map(|p| (p.round, -p.test_log_loss)).collect();
+        let negated_losses: Vec<_> = points.iter().map(|p| (p.round, -p.test_log_loss)).collect();
         let final_loss = points.last().map_or(1.0, |last| last.test_log_loss);
-        let loss_decrease = significant_rise(&losses)
+        let loss_decrease = significant_rise(&negated_losses)
             .map(|loss_decrease| loss_decrease / (final_loss + loss_decrease))
             .filter(|relative_gain| *relative_gain >= min_loss_share);
         let metric =
@@ -141,7 +141,7 @@ mod tests {
         Convergence::from_curve(&(1..=20).map(|at| point(at * 2)).collect::<Vec<_>>())
     }
 
-    /// The table of Kendall 1975 for 5 and 10 values.
+    /// The expected p-values are from the table in Kendall 1975, for 5 and 10 values.
     #[test]
     fn kendall_p_values_match_the_published_table() {
         for (values, inversions, expected) in

@@ -1,7 +1,7 @@
-//! Reduces a model's chat template to the fixed texts of a job.
+//! Converts a model's Jinja chat template to the fixed texts that a job puts around each message.
 //!
-//! The template runs here, and never at an agency. It is rendered for sample conversations whose messages are markers,
-//! and what it writes between the markers becomes part of the job, where every party can read it.
+//! The template runs on the researcher's machine, and never at an agency. It is rendered for sample conversations whose
+//! messages are markers, and what it writes between the markers becomes part of the job, where every party can read it.
 
 use std::path::Path;
 
@@ -117,6 +117,7 @@ fn text_between_messages(template: &Template, roles: &[ChatRole]) -> Result<Vec<
 /// Derives a chat format that reproduces the template's output. Also returns the marker that ends an answer.
 fn derive_format(template: &Template) -> Result<(ChatFormat, String), String> {
     let template_gaps = text_between_messages(template, &THREE_EXCHANGES)?;
+    // Gap `i` precedes message `i`. So gaps 1 and 2 surround the first answer, and gaps 5 and 6 the last one.
     let end = end_marker(&template_gaps[2], &template_gaps[6])
         .ok_or("writes nothing that ends an answer")?;
     let before_last_answer =

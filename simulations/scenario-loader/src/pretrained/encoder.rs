@@ -1,6 +1,6 @@
 //! Derives the job settings of a BERT-style encoder from its `config.json`.
 //!
-//! The job identifies the base by its hash, which older nodes also understand. Decoders are handled elsewhere.
+//! The job identifies the base by its hash, which older nodes also understand. The parent module handles decoders.
 
 use serde_json::Value as Json;
 use toml::{Table, Value};
@@ -59,11 +59,12 @@ pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
 }
 
 /// Sets the default trainable parameters: adapters on the last block, which take a few seconds per round, or only the
-/// classification head if the job uses differential privacy. With 2,700 texts at epsilon 4, this choice gains 0.1 AUC
-/// (`accuracy.md`).
-pub(super) fn set_default_adapters(section: &mut Table, is_private: bool) {
+/// classification head if `head_only` is set, as it is for jobs with differential privacy unless they classify text
+/// pairs. With 2,700 texts at epsilon 4, the AUC is 0.1 higher with the head alone than with adapters
+/// (`docs/reference/accuracy.md`).
+pub(super) fn set_default_adapters(section: &mut Table, head_only: bool) {
     let default_lora =
-        || Table::from_iter([("layers".to_owned(), i64::from(!is_private).into())]).into();
+        || Table::from_iter([("layers".to_owned(), i64::from(!head_only).into())]).into();
     section.entry("lora").or_insert_with(default_lora);
 }
 

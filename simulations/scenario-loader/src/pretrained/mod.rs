@@ -233,6 +233,7 @@ fn complete(
     Ok(description)
 }
 
+/// Returns the job's `data.text.tokenizer` section for a tokenizer file whose vocabulary has `tokens` entries.
 fn tokenizer(path: &Path, tokens: u32) -> Result<Table, String> {
     let sha256 = file_sha256(path).map_err(|error| error.to_string())?;
     Ok(Table::from_iter([
@@ -245,6 +246,7 @@ fn tokenizer(path: &Path, tokens: u32) -> Result<Table, String> {
 /// Selects Adam for adapters if the job sets a learning rate but no optimiser.
 fn choose_optimiser(job: &mut Table) {
     let layers = job.get("model").and_then(|model| model.get("lora")?.get("layers")?.as_integer());
+    // With `lora.layers = 0` there are no adapters, and only the classification head is trained.
     if layers == Some(0) {
         return;
     }
@@ -296,6 +298,7 @@ fn summary(model: &Model, parameters: u64, files: &[PublicFile]) -> String {
     )
 }
 
+/// Completes a job's `model` section for a decoder, and returns a description of the base.
 fn complete_decoder(
     section: &mut Table,
     model: &Model,

@@ -118,7 +118,7 @@ fn training_units(rows: &Rows, mut spare_keys: usize, test_share: f64, seed: u64
     order
 }
 
-/// Converts shares to row counts of at least 1.
+/// Divides `rows` into one count per share. Every count is at least 1.
 fn sizes(shares: &[f64], rows: usize) -> Vec<usize> {
     let rows_to_distribute = rows.saturating_sub(shares.len());
     let (mut sum, mut previous_cumulative_rows) = (0.0, 0);
@@ -160,7 +160,7 @@ fn assign_by_value(
     if limit < agencies.len() {
         return Err(limit);
     }
-    // Agencies with the fewest keys come first.
+    // Give each unmatched key to an agency that has the fewest keys so far.
     let keys_matched_by_name = &keys_matched_by_name;
     let order = (0..).flat_map(|limit| {
         (0..keys_matched_by_name.len()).filter(move |at| keys_matched_by_name[*at] <= limit)
@@ -187,8 +187,8 @@ fn assign_by_label(
 ) {
     let mut units_by_label = vec![Vec::new(); rows.key_count()];
     for unit in train {
-        let first = rows.unit_rows(unit).first().map_or(0, |row| rows.key(*row));
-        units_by_label[first].push(*unit);
+        let label = rows.unit_rows(unit).first().map_or(0, |row| rows.key(*row));
+        units_by_label[label].push(*unit);
     }
     let parameter = |label_units: &Vec<u32>| alpha * label_units.len() as f64 / train.len() as f64;
     let parameters: Vec<f64> = units_by_label.iter().map(parameter).collect();
@@ -198,8 +198,8 @@ fn assign_by_label(
         let mut sums = cumulative_weights(&shares, &units_by_label);
         let mut assigned = 0;
         while assigned < size {
-            let at = uniform(rng) * sums.last().copied().unwrap_or_default();
-            let key = sums.partition_point(|sum| *sum <= at);
+            let draw = uniform(rng) * sums.last().copied().unwrap_or_default();
+            let key = sums.partition_point(|sum| *sum <= draw);
             match units_by_label.get_mut(key).and_then(Vec::pop) {
                 Some(unit) => {
                     assign(unit, agency);

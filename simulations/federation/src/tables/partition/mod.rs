@@ -41,8 +41,8 @@ pub struct Partition {
     /// The rule that assigns records to agencies.
     pub by: PartitionRule,
     /// The column that identifies persons. A person's rows are all trained on or all held out. Unless the partition is
-    /// by column, they also go to one agency, because real agencies protect a person per agency and not across
-    /// agencies.
+    /// by column, they also go to one agency, because the person-level privacy guarantee covers a person's rows at one
+    /// agency, not across agencies.
     pub keep_together: Option<String>,
     /// Seed of the assignment.
     pub seed: u64,
@@ -110,8 +110,8 @@ enum RuleName {
 }
 
 impl PartitionSection {
-    /// If the section sets a number of agencies, replaces the job's agencies by `a001`, `a002` and so on. Default
-    /// thresholds are recomputed for the new number.
+    /// If the section sets a number of agencies, replaces the job's agencies by `a001`, `a002` and so on. If the job
+    /// has the default secure aggregation thresholds, they are recomputed for the new number.
     ///
     /// # Errors
     /// If the number is out of range.
@@ -277,8 +277,8 @@ impl Partition {
         format!("partition: {table} {rule}")
     }
 
-    /// Returns the error in the source table, for when a partition cannot be used. It refers to the file and line that
-    /// the user can correct.
+    /// Looks for an error in the source tables. Call this when the partitioned files fail to load, so that the error
+    /// cites the user's own file and line.
     pub fn find_error(&self, spec: &DataSpec, assets: &Assets) -> Option<SimulationError> {
         self.format.find_error(&self.tables(), spec, assets)
     }

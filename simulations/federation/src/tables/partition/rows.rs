@@ -57,7 +57,7 @@ impl Rows {
 
     /// Returns a row's partition key.
     pub(super) fn key(&self, row: u32) -> usize {
-        self.key_by_row.get(row as usize).map_or(0, |kind| *kind as usize)
+        self.key_by_row.get(row as usize).map_or(0, |key| *key as usize)
     }
 
     /// Returns the number of rows per key.

@@ -100,11 +100,11 @@ fn assignments_for_a_seed_are_stable_across_versions() {
         (PartitionRule::Column { column: "writer".into() }, "10210.20011.21022.011021.2.00."),
     ] {
         let (agencies, test) = partitioned(30, 3, by.clone()).unwrap();
-        let mut places = vec!["?"; 30];
+        let mut agency_by_row = vec!["?"; 30];
         for (name, rows) in ["0", "1", "2", "."].into_iter().zip(agencies.iter().chain([&test])) {
-            rows.iter().for_each(|row| places[row[0].parse::<usize>().unwrap()] = name);
+            rows.iter().for_each(|row| agency_by_row[row[0].parse::<usize>().unwrap()] = name);
         }
-        assert_eq!(places.concat(), expected, "{by:?}");
+        assert_eq!(agency_by_row.concat(), expected, "{by:?}");
     }
 }
 
@@ -134,8 +134,9 @@ fn rows_of_one_person_share_a_split_and_an_agency() {
             writers_by_agency.iter().all(|agency_writers| agency_writers.is_disjoint(&held_out)),
             "{by:?}: {writers_by_agency:?}"
         );
-        let places: usize = writers_by_agency.iter().map(BTreeSet::len).sum();
-        assert_eq!(places == 8, is_at_one_agency, "{by:?}: {writers_by_agency:?}");
+        // Eight of the ten writers are in the training set.
+        let writer_agency_pairs: usize = writers_by_agency.iter().map(BTreeSet::len).sum();
+        assert_eq!(writer_agency_pairs == 8, is_at_one_agency, "{by:?}: {writers_by_agency:?}");
     }
     let error = run_partition(10, column("writer")).unwrap_err();
     assert!(error.contains("of 10 persons none can be held out"), "{error}");
@@ -236,13 +237,13 @@ fn an_agency_gets_the_value_that_is_its_name() {
 
 #[test]
 fn quantity_skew_leaves_no_agency_empty() {
-    let spread = |alpha| {
+    let size_range = |alpha| {
         let sizes = sizes(&partitioned(2000, 40, PartitionRule::Quantity { alpha }).unwrap());
         assert_eq!(sizes.iter().sum::<usize>(), 1600);
         (sizes.iter().copied().min().unwrap(), sizes.iter().copied().max().unwrap())
     };
-    let ((smallest, largest), (_, even)) = (spread(0.1), spread(1e5));
-    assert!(smallest >= 1 && largest > 160 && even < 45, "{smallest} {largest} {even}");
+    let ((smallest, largest), (_, largest_without_skew)) = (size_range(0.1), size_range(1e5));
+    assert!(smallest >= 1 && largest > 160 && largest_without_skew < 45, "{smallest} {largest} {largest_without_skew}");
 }
 
 /// Uses more agencies than the usual limit on open files, with one or two records each.
