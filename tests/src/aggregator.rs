@@ -14,7 +14,7 @@ use crate::{Job, SHORT_TIMEOUT, eventually};
 pub type Aggregator = TestDaemon<tributary_launcher::Aggregator>;
 
 impl Aggregator {
-    /// `aggregator init` below `root`, on a free port.
+    /// Runs `aggregator init` with a data directory below `root` and a free port.
     pub fn init(root: &Path) -> Self {
         Self::init_with(&binaries::path(Program::Aggregator), root)
     }
@@ -114,7 +114,7 @@ impl Aggregator {
         })
     }
 
-    /// Waits until a job is done.
+    /// Waits until a job has ended, and asserts that it completed successfully.
     pub fn wait_until_done(&self, job: &str) -> Value {
         let status = self.wait_until_over(job);
         assert_eq!(status["state"], "done", "{status}");

@@ -1,7 +1,7 @@
 //! Locates the programs, and rebuilds any that is missing or older than its sources.
 //!
-//! A test of the real binaries must never pass because of an old one. Cargo's dep-info beside a
-//! binary names every source file of the workspace that went into it.
+//! A test of the real binaries must never pass because it ran a stale binary. Cargo's dep-info file beside a binary
+//! names every source file of the workspace that went into it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,9 +20,9 @@ pub enum Program {
     Aggregator,
     /// The agencies' daemon.
     AgencyNode,
-    /// The researchers' tool.
+    /// The simulator.
     Simulate,
-    /// The combined command, which includes the other three programs.
+    /// The combined command, which includes the three programs above.
     Tributary,
     /// `cargo xtask`.
     Xtask,
@@ -159,8 +159,8 @@ mod tests {
         assert!(is_current(&binary, &dep_info));
         let later = SystemTime::now() + Duration::from_secs(5);
         fs::File::open(&source).unwrap().set_modified(later).unwrap();
-        assert!(!is_current(&binary, &dep_info), "changed");
+        assert!(!is_current(&binary, &dep_info), "a changed source makes the binary stale");
         fs::remove_file(&source).unwrap();
-        assert!(!is_current(&binary, &dep_info), "removed");
+        assert!(!is_current(&binary, &dep_info), "a removed source makes the binary stale");
     }
 }

@@ -23,7 +23,7 @@ pub struct Outcome {
 /// Runs a command to its end.
 ///
 /// # Panics
-/// If it cannot start, or does not end by itself soon.
+/// If it cannot start, or does not exit within `SHORT_TIMEOUT`.
 pub fn call(command: &mut Command) -> Outcome {
     call_within(command, SHORT_TIMEOUT)
 }

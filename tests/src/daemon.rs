@@ -29,7 +29,7 @@ impl<D: Deref<Target = Daemon>> TestDaemon<D> {
         command
     }
 
-    /// Runs a command on its data directory.
+    /// Runs a command on the daemon's data directory.
     pub fn call(&self, args: &[&str]) -> Outcome {
         call(&mut self.command(args))
     }

@@ -125,8 +125,8 @@ impl Drop for Federation {
             return;
         }
         let files = std::fs::read_dir(self.root.path()).into_iter().flatten().flatten();
-        let written = files.filter(|file| file.metadata().is_ok_and(|m| m.len() > 0));
-        let logs = written.map(|file| file.path());
+        let non_empty = files.filter(|file| file.metadata().is_ok_and(|m| m.len() > 0));
+        let logs = non_empty.map(|file| file.path());
         for path in logs.filter(|path| path.extension().is_some_and(|e| e == "log")) {
             eprintln!("--- the last lines of {}", log_tail(&path, 25));
         }

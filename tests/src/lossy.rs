@@ -26,7 +26,7 @@ pub struct LossyRelay {
 #[derive(Debug, Default)]
 struct State {
     delay_millis: AtomicU64,
-    /// Bytes a second in each direction; 0 is no limit.
+    /// The bandwidth in bytes per second in each direction. 0 means no limit.
     rate: AtomicU64,
     stalled: AtomicBool,
     closed: AtomicBool,
@@ -127,7 +127,7 @@ impl LossyRelay {
         self.state.connections.load(Ordering::Relaxed)
     }
 
-    /// First lines of the requests to the proxy.
+    /// Returns the request line of each request that the proxy has received.
     pub fn proxy_requests(&self) -> Vec<String> {
         self.state.proxy_requests.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -42,8 +42,9 @@ impl Node {
         self.daemon.shorten_backoff().unwrap();
     }
 
-    /// Writes the sample policy for these datasets and this minimum number of survivors, with no yearly limit. It
-    /// requires no approval and trusts the aggregator's roster; see [`Node::require_approval`] and [`Node::pin`].
+    /// Writes the example policy for these datasets and this minimum number of survivors, with a yearly epsilon limit
+    /// too high to matter. It requires no approval and trusts the aggregator's roster; see [`Node::require_approval`]
+    /// and [`Node::pin`].
     pub fn write_policy(&self, datasets: &[&str], min_survivors: usize) {
         self.daemon.write_permissive_policy(datasets, min_survivors).unwrap();
     }

@@ -70,8 +70,8 @@ impl Process {
     }
 }
 
-/// Reads a memory figure of a process (a PID or `self`) from `/proc`, in bytes: `VmRSS:` is resident memory and
-/// `VmHWM:` its peak.
+/// Reads a memory figure of a process (a PID or `self`) from `/proc`, in bytes. `what` is `VmRSS:` for the resident
+/// memory, or `VmHWM:` for its peak.
 pub fn memory(process: &str, what: &str) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(what))?;
@@ -79,7 +79,8 @@ pub fn memory(process: &str, what: &str) -> Option<u64> {
     Some(kib * 1024)
 }
 
-/// Processor time that a process has taken so far, seconds: fields 14 and 15 of proc_pid_stat(5), in ticks of 10 ms.
+/// Returns the CPU time of a process in seconds. It is the sum of fields 14 (`utime`) and 15 (`stime`) of
+/// proc_pid_stat(5), which count ticks of 10 ms.
 pub fn processor_time(process: &str) -> Option<f64> {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     // Skip the process name, which is the only field that may contain spaces.

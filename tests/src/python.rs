@@ -11,7 +11,7 @@ use std::process::Command;
 /// `requirements` (a file in `tests/python/requirements`) into an environment that is cached in `temporary`.
 ///
 /// # Panics
-/// If there is none and one is required.
+/// If there is none and `TRIBUTARY_REQUIRE_PYTHON=1` is set.
 pub fn interpreter_with(module: &str, requirements: &str, temporary: &Path) -> Option<PathBuf> {
     match find(module, requirements, temporary) {
         Ok(path) => Some(path),
@@ -39,7 +39,8 @@ pub fn environment(venv_dir: &Path) -> Result<Command, String> {
         pip.args(["-m", "pip", "--disable-pip-version-check"]);
         pip
     };
-    // Unpacking a separate pip takes seconds. Since 22.3, the system's pip can install into another environment.
+    // Unpacking a separate pip takes seconds. Since version 22.3, the system's pip can install into another
+    // environment.
     let (system, venv_python) = (Path::new("python3"), interpreter(venv_dir));
     let help = pip(system).arg("--help").output().map_err(|error| format!("python3: {error}"))?;
     let uses_system_pip = String::from_utf8_lossy(&help.stdout).contains("--python ");
@@ -77,7 +78,7 @@ fn find(module: &str, requirements: &str, temporary: &Path) -> Result<PathBuf, S
         install.arg("-r").arg(folder().join("requirements").join(requirements));
         run_checked(&mut install, "pip failed to install the library")?;
         if !can_import(&venv_python, module) {
-            return Err(format!("{requirements} is installed, and {module} cannot be imported"));
+            return Err(format!("{requirements} is installed, but {module} cannot be imported"));
         }
     }
     Ok(venv_python)

@@ -96,7 +96,7 @@ impl RawSession {
     /// Waits for the next frame or the end of the session.
     ///
     /// # Panics
-    /// If a frame breaks the format.
+    /// If a frame is malformed.
     pub fn receive(&mut self) -> Received {
         self.receive_within(SHORT_TIMEOUT)
     }
@@ -104,7 +104,7 @@ impl RawSession {
     /// Like [`RawSession::receive`], with a custom timeout.
     ///
     /// # Panics
-    /// If a frame breaks the format.
+    /// If a frame is malformed.
     pub fn receive_within(&mut self, within: Duration) -> Received {
         let next = self
             .runtime
@@ -117,7 +117,7 @@ impl RawSession {
         }
     }
 
-    /// Takes frames until the session is over; returns why the aggregator ended it.
+    /// Receives frames until the session is over; returns why the aggregator ended it.
     ///
     /// # Panics
     /// If it does not end, or ends without a reason.

@@ -50,7 +50,7 @@ fn job_waits_for_steward_approval_and_the_audit_log_records_it() {
         "its key is pinned",
         "no decision has been made yet",
     ];
-    expect_words("study show", &page, &words);
+    expect_words("requests show", &page, &words);
     let page: Value =
         serde_json::from_str(&south.call(&["requests", "show", &hash, "--json"]).ok()).unwrap();
     assert_eq!(page["privacy"]["epsilon"].as_array().map(Vec::len), Some(4));
@@ -213,7 +213,7 @@ fn roster_with_an_unpinned_agency_is_refused() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let peers = fingerprints(&federation);
     let all = fs::read_to_string(&peers).unwrap();
-    // North and south have pinned each other's keys, but not east's.
+    // South pins every key except east's.
     let pinned_lines: Vec<_> = all.lines().filter(|line| !line.starts_with("east")).collect();
     let east =
         all.lines().find(|line| line.starts_with("east")).unwrap().split(' ').nth(1).unwrap();

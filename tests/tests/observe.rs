@@ -1,5 +1,5 @@
-//! Tests of monitoring: metrics that the reference parser accepts, health, readiness, `status`, and logs without
-//! records or secrets.
+//! Tests of monitoring: metrics that the OpenMetrics parser of `prometheus_client` accepts, health, readiness,
+//! `status`, and logs without records or secrets.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -36,7 +36,7 @@ fn poll_until(
         if wanted(&page) {
             return;
         }
-        assert!(Instant::now() < deadline, "{path}: not {what} in time, but {page:?}");
+        assert!(Instant::now() < deadline, "{path}: timed out; expected {what}, got {page:?}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -80,6 +80,7 @@ fn metrics_health_and_readiness_follow_a_job() {
     };
     let (_, text) = get(aggregator_metrics, "/metrics");
     assert_eq!(metric_value(&text, "tributary_aggregator_sessions"), 3.0);
+    // The job has one statistics round and four training rounds.
     assert_eq!(metric_value(&text, "tributary_aggregator_rounds_certified_total"), 5.0);
     assert_eq!(
         metric_value(&text, "tributary_aggregator_jobs_ended_total{outcome=\"completed\"}"),
@@ -195,7 +196,7 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
 
     let token = federation.aggregator.token("fresh");
     let mut outputs = vec![verbose_node.log(), federation.aggregator.process().log()];
-    assert!(outputs.iter().all(|log| !log.contains('\u{1b}')), "colour codes in a file");
+    assert!(outputs.iter().all(|log| !log.contains('\u{1b}')), "a log file contains colour codes");
     outputs.push(get(aggregator_metrics, "/metrics").1);
     outputs.push(get(node_metrics, "/metrics").1);
     outputs.push(federation.nodes[0].call(&["status", "--json"]).ok());
@@ -219,7 +220,7 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
 }
 
 #[test]
-fn status_and_health_follow_daemon_session_and_files() {
+fn status_and_health_report_a_stopped_daemon_a_lost_session_and_a_missing_file() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let node = &federation.nodes[0];
     for command in [&["status"][..], &["status", "--json"], &["health"], &["health", "--alive"]] {
@@ -234,7 +235,7 @@ fn status_and_health_follow_daemon_session_and_files() {
         status.contains("the daemon is running; session with the aggregator since 20"),
         "{status}"
     );
-    assert_eq!(node.call(&["health"]).ok(), "", "quiet");
+    assert_eq!(node.call(&["health"]).ok(), "", "`health` must print nothing on success");
     std::fs::rename(node.dir().join("toy.csv"), node.dir().join("elsewhere.csv")).unwrap();
     let status: Value = serde_json::from_str(&node.call(&["status", "--json"]).ok()).unwrap();
     assert_eq!(status["daemon"]["connected"], true, "{status}");
@@ -244,7 +245,7 @@ fn status_and_health_follow_daemon_session_and_files() {
     federation.aggregator.kill();
     let deadline = Instant::now() + SHORT_TIMEOUT;
     while node.call(&["health"]).code == Some(0) {
-        assert!(Instant::now() < deadline, "healthy without an aggregator");
+        assert!(Instant::now() < deadline, "`health` still succeeds without an aggregator");
         std::thread::sleep(Duration::from_millis(50));
     }
     node.call(&["health", "--alive"]).ok();
@@ -266,7 +267,7 @@ fn pending_approval_is_counted_and_runs_the_on_request_hook_once() {
     let hash = federation.nodes[0].wait_for_request();
     let waiting = |n: u32| {
         let line = format!("tributary_node_requests_waiting {n}\n");
-        poll_until(node_metrics, "/metrics", "counted", |(_, text)| text.contains(&line));
+        poll_until(node_metrics, "/metrics", "the number of pending requests", |(_, text)| text.contains(&line));
     };
     waiting(1);
     let status = federation.nodes[0].call(&["status"]).ok();
@@ -317,9 +318,9 @@ fn retired_dataset_gets_no_job_until_retirement_is_undone() {
 #[test]
 fn closed_stdout_pipe_does_not_cause_a_panic() {
     let federation = Federation::enrolled(&["north"]);
-    let show = federation.nodes[0].command(&[]);
+    let node_command = federation.nodes[0].command(&[]);
     // Reuse only the program's path, because `policy example` takes no data directory.
-    let mut child = Command::new(show.get_program())
+    let mut child = Command::new(node_command.get_program())
         .args(["policy", "example"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -327,8 +328,8 @@ fn closed_stdout_pipe_does_not_cause_a_panic() {
         .unwrap();
     drop(child.stdout.take());
     let output = child.wait_with_output().unwrap();
-    let outputs = String::from_utf8_lossy(&output.stderr);
-    assert!(!outputs.contains("panicked"), "{outputs}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!stderr.contains("panicked"), "{stderr}");
     // 141 is the conventional exit code for SIGPIPE.
     assert!(matches!(output.status.code(), Some(0 | 141)), "{:?}", output.status);
 }

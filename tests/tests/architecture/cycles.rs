@@ -13,7 +13,8 @@ const MAX_CYCLE_FILES: usize = 3;
 /// Modules of a crate by their paths, as in `engine::job`, each with its code.
 type Modules = BTreeMap<String, String>;
 
-/// Cycles between top-level modules that are tolerated, as `crate: modules`. Remove names as they are untangled; add none.
+/// Cycles between top-level modules that are tolerated, as `crate: modules`. Remove a module from this list when it
+/// leaves its cycle. Do not add to the list.
 const KNOWN_CYCLES: &[&str] = &[
     "agency-node/data: dataset, persons",
     "agency-node/data: error, source",
@@ -46,7 +47,7 @@ fn no_import_cycle_has_more_than_three_files() {
 #[test]
 fn top_level_modules_form_no_new_cycle() {
     let found = in_every_crate(top_level_cycles);
-    assert!(found == KNOWN_CYCLES, "break a new cycle, or shorten KNOWN_CYCLES; found {found:#?}");
+    assert!(found == KNOWN_CYCLES, "break any new cycle, and remove resolved ones from KNOWN_CYCLES; found {found:#?}");
 }
 
 /// The cycles that `search` finds in all crates, sorted, each as `crate: modules`.
@@ -251,7 +252,7 @@ fn cycle_detection_ignores_imports_from_ancestors() {
 }
 
 #[test]
-fn a_cycle_of_folders_is_found_where_no_files_form_one() {
+fn top_level_cycle_is_found_even_if_no_files_form_a_cycle() {
     let files = [
         ("a", ""),
         ("a::x", "use crate::b::x::X;"),

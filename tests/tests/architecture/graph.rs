@@ -102,7 +102,7 @@ pub fn resolved(metadata: &Metadata) -> Edges {
             used.dep_kinds.iter().any(|dependency| dependency.kind.as_deref() != Some("dev"))
         });
         let names = built.map(|used| packages[used.pkg.as_str()].name.clone());
-        // Two versions of one package count as one: a rule names a package.
+        // Two versions of one package count as one, because the rules identify packages by name only.
         let uses: &mut BTreeSet<_> = edges.entry(dependent.name.clone()).or_default();
         uses.extend(names.filter(|name| is_enabled(dependent, name, &node.features)));
     }

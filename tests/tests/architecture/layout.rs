@@ -1,4 +1,5 @@
-//! The tree stays readable: the root holds only what ARCHITECTURE.md describes, and no folder lists many entries.
+//! Checks the repository's layout: the root contains only what ARCHITECTURE.md describes, and no folder has more than
+//! `MAX_ENTRIES` entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -15,7 +16,7 @@ const ROOT_FOLDERS: &str = "agency-node aggregator benchmarks cli common deploy 
 const ROOT_FILES: &str = "ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE README.md \
                           clippy.toml deny.toml pyproject.toml rustfmt.toml";
 
-/// Folders that may list more entries, with the reason.
+/// Folders that may exceed `MAX_ENTRIES`, with the reason.
 const LONG_FOLDERS: [(&str, &str); 6] = [
     ("", "its entries are listed above"),
     ("agency-node/node/migrations", "a numbered sequence"),
@@ -67,7 +68,7 @@ fn the_architecture_page_describes_every_folder_of_the_root() {
 }
 
 #[test]
-fn no_folder_lists_many_entries() {
+fn no_folder_has_too_many_entries() {
     let Some(mut folders) = tracked_folders() else { return };
     folders.retain(|path, entries| {
         entries.len() > MAX_ENTRIES && !LONG_FOLDERS.iter().any(|(long, _)| long == path)

@@ -50,7 +50,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     ("tributary-files", &[], "file handling is independent of file contents"),
     ("tributary-commit", &[], "it runs inside the compiler and needs only git"),
-    ("tributary-proxy", &[], "the proxy variables mean the same to every client"),
+    ("tributary-proxy", &[], "every client must interpret the proxy variables alike"),
     (
         "tributary-hub-client",
         &["tributary-files", "tributary-proxy"],
@@ -211,12 +211,12 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-results",
         &["tributary-sweep", "tributary-audit"],
-        "results follow from the evidence of one run",
+        "results are computed from the evidence of a single run",
     ),
     (
         "tributary-sweep",
         &["tributary-audit", "tributary-drafting", "tributary-inference"],
-        "a sweep only repeats runs",
+        "a sweep only runs simulations with different settings",
     ),
     (
         "tributary-audit",
@@ -287,12 +287,12 @@ const SIMULATOR: &[&str] = &[
 /// The other crates that may use both agency and aggregator crates.
 const USERS_OF_BOTH_SIDES: &[&str] = &["simulate", "tributary-tests", "tributary-benchmarks"];
 
-/// Crates on which only the listed workspace crates may depend directly.
+/// Each entry is a crate, the only workspace crates that may depend on it directly, and the reason.
 const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
     ("tch", &["tributary-torch"], "a crate that links libtorch cannot be built without it"),
     ("torch-sys", &["tributary-torch"], "a crate that links libtorch cannot be built without it"),
-    ("prost", &["tributary-wire"], "messages are parsed once, at the edge"),
-    ("tonic-prost", &["tributary-transport"], "one crate carries messages"),
+    ("prost", &["tributary-wire"], "protobuf messages are parsed once, on receipt"),
+    ("tonic-prost", &["tributary-transport"], "only one crate sends and receives gRPC messages"),
     ("opendp", &["tributary-dp"], "one crate is responsible for noise and accounting"),
     (
         "rustls",
@@ -370,7 +370,7 @@ const FORBIDDEN_EXTERNAL_CRATES: &[(&[&str], &[&str], &str)] = &[
             "tributary-engine",
         ],
         &["tokio", "sqlx", "tonic", "hyper", "rustls"],
-        "it is free of IO: events in, effects out",
+        "it performs no IO: it receives events and returns effects",
     ),
     (
         &["tributary-data", "tributary-convert", "tributary-training", "tributary-torch"],
@@ -393,9 +393,9 @@ const FORBIDDEN_EXTERNAL_CRATES: &[(&[&str], &[&str], &str)] = &[
 /// External crates that must not appear in any build.
 const BANNED_CRATES: &[(&str, &str)] = &[
     ("ring", "rustls panics at start-up if a program has two cryptography providers"),
-    ("openssl", "TLS is rustls with aws-lc; no second stack to patch"),
-    ("openssl-sys", "TLS is rustls with aws-lc; no system library to match"),
-    ("native-tls", "it would bring OpenSSL"),
+    ("openssl", "TLS uses rustls with aws-lc; a second TLS library would need its own patches"),
+    ("openssl-sys", "TLS uses rustls with aws-lc, so that no system library is needed"),
+    ("native-tls", "it depends on OpenSSL"),
 ];
 
 /// Returns a description of every broken rule.
@@ -472,7 +472,7 @@ fn broken_between_folders(declared: &Edges, folders: &BTreeMap<String, String>) 
             folders.iter().filter(|(dependency, _)| reached.contains_key(dependency.as_str()))
         {
             let why = if from == "common" && to == "proto" && dependent != "tributary-daemon" {
-                "of common/, only daemon may use proto/"
+                "among the crates in common/, only daemon may use proto/"
             } else if is_shipped(from) && !is_shipped(to) {
                 "nothing that is shipped may depend on tests/ or benchmarks/"
             } else {

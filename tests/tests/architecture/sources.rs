@@ -100,7 +100,7 @@ fn problems(text: &str) -> Vec<String> {
     }
     if !text.starts_with("//!") {
         found
-            .push("does not begin with a module documentation (`//!`) that says what it is".into());
+            .push("does not begin with a module comment (`//!`) that describes it".into());
     }
     found
 }

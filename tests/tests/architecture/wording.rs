@@ -1,7 +1,7 @@
 //! Checks that product code never branches on the wording of a message by searching it for a literal phrase.
 //!
-//! A message can then be reworded without changing behaviour. The check is a heuristic over source lines: it finds
-//! phrases that are written into the call, which is how such matches usually begin.
+//! A message can then be reworded without changing behaviour. The check is a heuristic over source lines: it finds only
+//! string literals that are passed directly to a search or comparison, which is how such code is usually first written.
 
 use super::sources::files;
 
@@ -39,7 +39,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("error: ", "the label of a line on standard error, which scripts read too"),
     ("warning: ", "the label of a line on standard error, which scripts read too"),
     ("note: ", "the label of a line on standard error, which scripts read too"),
-    ("next: ", "the label of a line that holds a command, which `tributary` respells"),
+    ("next: ", "the label of a suggested command, which `tributary` rewrites to its own syntax"),
     (" (uid ", "part of an operator's name in signed records"),
     ("FIPS mode", "the output of `--version`; packaging fails if it is missing"),
     ("cast (", "SQL"),

@@ -1,7 +1,7 @@
 //! Tests the Python package, its example notebook and the R guide against real daemons, and the Python package on local
 //! files.
 //!
-//! The Python scripts are beside this file. They find the federation in environment variables.
+//! The Python scripts are beside this file. Environment variables tell them how to reach the federation.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -19,11 +19,12 @@ use crate::identity::help::{call_with_identity, person};
 /// Time limit for one script, on a machine that is busy with other tests.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The folders that `visits.py` writes.
+/// The agencies. `visits.py` writes a folder with a table for each.
 const AGENCIES: [&str; 3] = ["east", "north", "south"];
 
 /// The modules that the scripts import, and the requirements file that installs them.
 const PANDAS: (&str, &str) = ("pandas, matplotlib", "results.txt");
+/// Like `PANDAS`, with the Jupyter modules that run the notebook.
 const KERNEL: (&str, &str) = ("pandas, matplotlib, nbclient, ipykernel", "notebook.txt");
 
 #[test]

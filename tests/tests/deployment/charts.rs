@@ -1,4 +1,4 @@
-//! The Helm charts of `deploy/helm`, and secrets as Kubernetes mounts them. No cluster takes part:
+//! Tests the Helm charts in `deploy/helm`, and the reading of secrets as Kubernetes mounts them. No cluster is needed:
 //! `tests/python/charts.py` checks what the charts render, and runs their containers' commands on this machine.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]

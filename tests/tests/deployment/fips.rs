@@ -30,7 +30,8 @@ fn require_fips(settings: &Path) {
     fs::write(settings, format!("require_fips = true\n{text}")).unwrap();
 }
 
-/// Only the FIPS build compiles these packages, so no other test detects when `cargo update` breaks them.
+/// Only the FIPS build compiles `aws-lc-fips-sys` and its build dependency `bindgen`, so no other test detects when
+/// `cargo update` breaks them.
 #[test]
 fn the_lock_file_fits_the_fips_build() {
     let text = fs::read_to_string(tributary_tests::root().join("Cargo.lock")).unwrap();

@@ -1,4 +1,4 @@
-//! The contents of the container images, run in an empty root folder by `tests/python/images.py`.
+//! Tests the contents of the container images. `tests/python/images.py` runs them in an otherwise empty root folder.
 
 use std::process::Command;
 use std::time::Duration;

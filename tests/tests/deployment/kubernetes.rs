@@ -12,7 +12,7 @@ use tributary_tests::{python, root};
 #[test]
 fn the_schema_of_kubernetes_accepts_a_sweep() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: long; `cargo xtask test --all` runs it");
+        println!("skipped: this test is slow; `cargo xtask test --all` runs it");
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
@@ -29,5 +29,6 @@ fn the_schema_of_kubernetes_accepts_a_sweep() {
     let script = python::folder().join("schemas/check_kubernetes.py");
     let output = call(Command::new(python).arg(script).arg(manifest)).ok();
     let command = output.lines().last().unwrap();
+    // Kubernetes expands `$(NAME)` in a command, so a literal `$` in a path must be doubled.
     assert!(command.contains("it's $$(HOME)") && command.ends_with("$(JOB_COMPLETION_INDEX)/3"));
 }

@@ -1,5 +1,5 @@
 //! Installs and uses the output of `cargo xtask package`: the wheel in a new virtual environment, and the Debian
-//! packages in a new root.
+//! packages in a temporary root directory.
 //!
 //! The packages contain this test run's programs. Without Python, pip or `dpkg`, a test is skipped with a message,
 //! unless `TRIBUTARY_REQUIRE_PYTHON=1` is set.
@@ -42,7 +42,7 @@ fn has_tool(tool: &str, args: &[&str]) -> bool {
     false
 }
 
-/// Makes one kind of package of the programs that this test run has built.
+/// Packages the programs that this test run has built. `kind` is `--wheel` or `--deb`.
 fn package(kind: &str, out: &Path) {
     let target = binaries::target_folder();
     let mut command = Command::new(binaries::path(Program::Xtask));
@@ -107,7 +107,7 @@ fn installed_wheel_runs_the_demo_and_reads_its_results() {
     // Run the demo outside any checkout. Its tables come from the user's cache or are downloaded with pip.
     let mut demo = Command::new(bin.join("tributary"));
     demo.current_dir(folder.path()).args(["demo", "--rounds", "4", "--out", "demo"]);
-    // Baselines for ten agencies are computed only in the long test run; `demo.rs` covers those for five.
+    // Baselines for ten agencies are computed only under `cargo xtask test --all`; `demo.rs` covers those for five.
     demo.args(std::env::var_os("TRIBUTARY_ALL").is_none().then_some("--no-comparisons"));
     let stdout = call_within(&mut demo, TIMEOUT).ok();
     let out = folder.path().join("demo");

@@ -1,6 +1,6 @@
-//! Checks that the clients for S3, the token service (STS), single sign-on and webhooks select their proxy as the
-//! node's connection does. The hosts are in the reserved domain `invalid`, and the proxy is a mock that refuses every
-//! tunnel.
+//! Checks that the clients for S3, the token service (STS), single sign-on and webhooks select their proxy by the same
+//! rules as a node's connection to the aggregator. The hosts are in the reserved domain `invalid`, and the proxy is a
+//! mock that refuses every tunnel.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -14,7 +14,8 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
 use tributary_tests::{JOB_TIMEOUT, Process, SHORT_TIMEOUT, eventually, root};
 
-/// Everything listens on loopback. `auth/none` trusts all local users while the test runs.
+/// The template of `slurm.conf`, in which `HERE` is replaced with the test's folder and `PORT1` and `PORT2` with free
+/// ports. Both daemons listen on loopback. `auth/none` trusts all local users while the test runs.
 const CONFIGURATION: &str = "\
 ClusterName=test
 SlurmctldHost=localhost(127.0.0.1)
@@ -109,7 +110,7 @@ fn find_pid(folder: &Path, ending: &str) -> Option<String> {
 #[test]
 fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: long; `cargo xtask test --all` runs it");
+        println!("skipped: this test is slow; `cargo xtask test --all` runs it");
         return;
     }
     // Search the `PATH` instead of running the programs: without a configuration, even `sbatch -V` looks for a cluster
@@ -157,6 +158,7 @@ fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
 
     let read = |name: &str| fs::read_to_string(out.join(name)).unwrap();
     assert!(read("slurm/task-1.txt").contains("REQUEUE"), "{}", read("slurm/task-1.txt"));
+    // The file has a header and one row per seed.
     assert_eq!(read("results.csv").lines().count(), 1 + 4, "{}", read("slurm/tables.txt"));
     assert!(read("slurm/tables.txt").contains(read("results.md").trim_end()));
     // All cells are cached, so running the sweep again locally prints the same results table.

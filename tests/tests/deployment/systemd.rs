@@ -24,7 +24,7 @@ fn units_are_valid_and_expose_no_more_than_the_guides_say() {
         .output()
         .is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("--offline"));
     if !has_offline {
-        println!("skipped: there is no systemd-analyze that can look at a unit file");
+        println!("skipped: systemd-analyze is missing or has no --offline option");
         return;
     }
     let version = Command::new("systemd-analyze").arg("--version").output().unwrap();
@@ -65,8 +65,8 @@ fn units_and_benchmarks_set_the_allocator_as_simulations_do() {
         assert!(text.contains(&format!("\nEnvironment={name}={value}\n")), "{unit}");
     }
     let script = fs::read_to_string(root.join("benchmarks/large_model.py")).unwrap();
-    assert!(script.contains(aggregator), "large_model.py measures with other settings");
+    assert!(script.contains(aggregator), "large_model.py uses different allocator settings");
     let text = fs::read_to_string(root.join("xtask/src/bench/build.rs")).unwrap();
     let joined: String = text.split("\\\n").map(str::trim_start).collect();
-    assert!(joined.contains(value), "cargo xtask bench measures with other settings");
+    assert!(joined.contains(value), "cargo xtask bench uses different allocator settings");
 }

@@ -119,6 +119,7 @@ fn the_units_allow_every_port_and_path_of_the_guides() {
                 all.push(permission);
             }
         }
+        // Negative control: the unit forbids a port and paths that no guide uses.
         for other in [
             Permission::Listen(7445),
             Permission::Write("/srv/other".into()),

@@ -1,4 +1,4 @@
-//! The release workflow is valid for actionlint, and the `cargo xtask` commands in it exist.
+//! Checks that actionlint accepts the release workflow, and that the `cargo xtask` commands in it exist.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

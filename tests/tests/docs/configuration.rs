@@ -16,9 +16,9 @@ const HEAD: &str = "\
 # Settings
 
 Every file with settings has a page with all of them, their defaults and what they mean. The pages are made from the types
-that the programs parse the files into, by `tributary node reference FILE` and `tributary aggregator reference FILE`, which print the same.
-Unknown settings are refused everywhere. A dash stands where nothing is set if a setting is left out, or where the text says
-what then holds. Samples with comments are in [deploy/config](../../../deploy/config/).
+that the programs parse the files into, by `tributary node reference FILE` and `tributary aggregator reference FILE`, which print the same text.
+Unknown settings are refused everywhere. A dash means that a setting has no default value, or that its description explains
+what happens without it. Samples with comments are in [deploy/config](../../../deploy/config/).
 
 | page | |
 |---|---|
@@ -33,7 +33,7 @@ const FILES: [(&str, &str, &str, &str); 7] = [
         "policy",
         "policy.toml",
         "What may run at the agency; `tributary node policy example` prints one to start from. Where there \
-         is none, nothing runs. A setting that is refused if left out has to be named: there is no \
+         is none, nothing runs. Required settings must be stated explicitly: there is no \
          default for what an agency allows.",
     ),
     (
@@ -60,7 +60,7 @@ const FILES: [(&str, &str, &str, &str); 7] = [
         "aggregator.toml",
         "In the aggregator's data directory; `tributary aggregator init` makes it.",
     ),
-    ("aggregator", "job", "A job", "What a researcher submits, simulates, and agencies approve."),
+    ("aggregator", "job", "A job", "The file that a researcher simulates and submits, and that agencies approve."),
 ];
 
 #[test]

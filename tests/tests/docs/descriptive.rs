@@ -1,4 +1,5 @@
-//! Runs the commands of the guide to survival curves and Table 1 on local files.
+//! Runs, on local files, the commands of the guide to survival curves and "Table 1" (a paper's table of baseline
+//! characteristics).
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

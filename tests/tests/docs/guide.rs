@@ -86,7 +86,7 @@ fn tutorial_runs_from_start_to_finish() {
 
     let answers = chapter(&stdout, "2. Run an SQL query");
     let intervals = answers.matches("95 % interval").count();
-    assert!(intervals >= 4, "two answers with two intervals each: {answers}");
+    assert!(intervals >= 4, "expected two answers with two intervals each: {answers}");
     let release = chapter(&stdout, "3. Request a study and release a model");
     assert_eq!(release.matches("Everything that was checked holds.").count(), 2, "{release}");
 
@@ -110,7 +110,7 @@ fn the_set_up_of_the_tutorial_fits_on_a_screen_of_24_lines() {
 fn a_project_is_made_joined_used_and_closed() {
     let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("tutorial.md"));
     let (set_up, _) = tutorial.split_once("## 1. ").unwrap();
-    let end = "## Beside it\n```sh\ntributary node study list --data-dir usda --all --json\nkill $(jobs -p)\nwait\n```\n";
+    let end = "## Non-member\n```sh\ntributary node study list --data-dir usda --all --json\nkill $(jobs -p)\nwait\n```\n";
     let stdout = run_page(&[set_up, &page("central/projects.md"), end].concat(), dir.path());
     for (title, expected) in [
         ("Create a project", &["project returns is created"][..]),
@@ -119,7 +119,7 @@ fn a_project_is_made_joined_used_and_closed() {
         ("Project isolation", &["\n[]\n"]),
         ("Change or close a project", &["researcher/ada  project returns", "returns is closed"]),
         // An agency that is not in the project has received no request.
-        ("Beside it", &["[]\n"]),
+        ("Non-member", &["[]\n"]),
     ] {
         let stdout = chapter(&stdout, title);
         assert!(expected.iter().all(|words| stdout.contains(words)), "{title}: {stdout}");
@@ -150,7 +150,7 @@ PYTHON
   tributary node setup invitations"#;
 
 #[test]
-fn five_agencies_with_five_file_formats_train_and_answer() {
+fn five_agencies_with_five_file_formats_train_and_answer_queries() {
     let (modules, requirements) = crate::oracles::notebook::FILES;
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let Some(python) = python::interpreter_with(modules, requirements, temporary) else { return };
@@ -177,7 +177,7 @@ fn five_agencies_with_five_file_formats_train_and_answer() {
     let count = chapter(&stdout, "Count")
         .lines()
         .find_map(|line| line.split(',').next()?.parse::<f64>().ok());
-    // Each agency has 6,000 rows, and the noise has a deviation of about 25.
+    // Each agency has 6,000 rows, and the noise has a standard deviation of about 25.
     assert!((count.unwrap() - 30_000.0).abs() < 500.0, "{stdout}");
     for (title, name) in [
         ("gzip and zip", "packed"),
@@ -203,7 +203,7 @@ pub(super) fn chapter<'a>(stdout: &'a str, title: &str) -> &'a str {
 
 /// Runs a page's commands in a folder and returns their output.
 fn run_page(page: &str, dir: &Path) -> String {
-    // The tutorial runs in a folder of the clone.
+    // The tutorial assumes that it runs in a subfolder of the repository, so make its paths into `docs` absolute.
     let docs = format!("source '{}'/docs/", tributary_tests::root().display());
     let script = script(page).replace("source ../docs/", &docs);
     assert!(script.contains("aggregator init") && !script.contains("cargo build"));
@@ -266,7 +266,7 @@ pub(super) fn script(guide: &str) -> String {
 }
 
 #[test]
-fn fences_that_build_are_left_out() {
+fn script_includes_only_plain_sh_fences() {
     let guide = "a\n## One\n```sh build\nb\n```\n```sh\nc\nd\n```\ne\n```toml\nf\n```\n";
     assert_eq!(script(guide), "echo 'CHAPTER One'\nc\nd\n");
 }

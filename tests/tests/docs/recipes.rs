@@ -119,13 +119,14 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
         isle.run_fence(&stale_ledger_fences[0]);
         isle.serve();
         assert_eq!(isle.node.charges(), later_charges);
-        // The same procedure works with a new export.
+        // With a current export of the ledger, the restore procedure succeeds directly.
         isle.run("tributary node budget export > /srv/backup/book.jsonl").ok();
         isle.run_fence(&restore);
         assert_eq!(isle.node.charges(), later_charges);
     });
 
-    // The state is lost, and the export is found only after the restore.
+    // The node's database is lost. The backup is restored first, and the current ledger export is supplied only
+    // afterwards.
     let newest_charges = run_job_and_list_charges(&mut federation);
     isle(&mut federation, &|isle| {
         isle.node.terminate();

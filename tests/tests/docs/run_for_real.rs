@@ -1,6 +1,6 @@
 //! Runs the commands of the README's section "Run it for real": each party works in a folder of its own, and each
-//! agency answers the questions of `node setup` on a terminal. No file is edited, and every command of every party is
-//! counted.
+//! agency answers the questions of `node setup` on a terminal. No file is edited, and the commands of all parties are
+//! counted to check the number that the README states.
 
 #![allow(clippy::unwrap_used)]
 
@@ -17,7 +17,8 @@ use crate::identity::setup::{free_port, shell};
 
 const AGENCIES: [&str; 5] = ["nih", "va", "doe", "hhs", "usda"];
 
-/// The prompts of `node setup` that precede the roster confirmation, each with its answer.
+/// The prompts of `node setup` that precede the roster confirmation, each with its answer. An empty answer accepts the
+/// default.
 const DIALOGUE: [(&str, &str); 20] = [
     ("The table's file", "visits.csv"),
     ("[visits]", ""),
@@ -33,8 +34,10 @@ const DIALOGUE: [(&str, &str); 20] = [
     ("Description", "Made-up stays."),
     ("Contact's name", "Data office"),
     ("Contact's email", "data@agency.example"),
+    // GRU is the Data Use Ontology's code for general research use.
     ("Permitted use", "GRU"),
     ("Column ward", "heart, lung"),
+    // This range has the wrong syntax, so the prompt is repeated.
     ("Column days", "0-30"),
     ("Column days", "0..30"),
     ("Column name", ""),
@@ -117,7 +120,7 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
     let mut count_command = |line: &str| {
         assert!(
             !line.contains([';', '|', '$', '>']) && !line.contains("&&"),
-            "one command: {line}"
+            "a line must be a single command: {line}"
         );
         commands += 1;
         line.to_owned()
@@ -173,7 +176,7 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
     assert!(answer.contains("5 agencies. Cost to each agency"), "{answer}");
     let heart = answer.lines().find_map(|line| line.trim_start().strip_prefix("heart")).unwrap();
     let count: f64 = heart.split_whitespace().next().unwrap().replace(',', "").parse().unwrap();
-    // The noise has a deviation of about 25.
+    // Each of the five agencies has 1,000 such rows, and the noise has a standard deviation of about 25.
     assert!((count - 5000.0).abs() < 500.0, "{answer}");
     assert_eq!(commands, 11);
     assert!(section.contains("eleven commands"));

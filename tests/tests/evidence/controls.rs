@@ -20,7 +20,9 @@ const NAMESPACE: &str = "urn:tributary:oscal";
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Table {
+    /// The `last-modified` timestamp of the OSCAL document.
     modified: String,
+    /// The URL of NIST's catalog of controls.
     catalog: String,
     /// The beginning and the end of the page.
     head: String,
@@ -59,7 +61,7 @@ fn every_control_has_tests_that_exist() {
     page += "\n| control | in | what the program does | what is left to you | tests |\n|---|---|---|---|---|\n";
     for Control { id, title, of, does, left, tests: test_names } in &table.control {
         let is_known = |name: &String| table.component.iter().any(|known| known.name == *name);
-        assert!(!of.is_empty() && of.iter().all(is_known), "{id}: of {of:?}");
+        assert!(!of.is_empty() && of.iter().all(is_known), "{id}: `of` must name known components, got {of:?}");
         assert!(!test_names.is_empty(), "{id} is claimed without a test");
         let link = |name: &String| {
             let folder = tests.get(name).unwrap_or_else(|| panic!("{id}: there is no test {name}"));
@@ -84,7 +86,7 @@ fn every_control_has_tests_that_exist() {
 #[test]
 fn trestle_reads_the_component_definition() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: long; `cargo xtask test --all` runs it");
+        println!("skipped: this test is slow; `cargo xtask test --all` runs it");
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));

@@ -63,7 +63,7 @@ pub fn person(aggregator: &Aggregator, root: &Path, role: &str, name: &str) -> P
     folder
 }
 
-/// `aggregator connect` with a token.
+/// Tries to enrol a user by running `aggregator connect` with a token. `folder` becomes the identity directory.
 pub fn try_person(aggregator: &Aggregator, folder: &Path, token: &str) -> Outcome {
     let file = folder.with_extension("token");
     std::fs::write(&file, token).unwrap();

@@ -32,7 +32,8 @@ impl Authority {
         Self { pem, issuer: Issuer::new(params, key) }
     }
 
-    /// A certificate with this URI and a fresh key, written as `node.pem` and `node.key`.
+    /// Issues a certificate with this URI for a fresh key, writes the two to `node.pem` and `node.key`, and returns
+    /// those paths.
     fn issue(&self, uri: &str, folder: &Path) -> (PathBuf, PathBuf) {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec!["node.nih.example".to_owned()]).unwrap();
@@ -59,7 +60,7 @@ impl Authority {
     }
 }
 
-/// `agency-node enrol` with a certificate of the agency's own and its key.
+/// Runs `agency-node enrol` with a certificate from the agency's own CA and the certificate's private key.
 fn enrol(
     aggregator: &Aggregator,
     node: &Node,
@@ -215,7 +216,7 @@ fn invalid_crl_blocks_only_one_of_two_agencies_sharing_a_ca() {
     let checked = federation.aggregator.call(&["check-config"]);
     assert!(checked.stderr.contains("north cannot connect"), "{}", checked.stderr);
     assert!(checked.stderr.contains("must be PEM"), "{}", checked.stderr);
-    // The systemd unit runs this check before each start.
+    // The systemd unit runs `check-config` before each start, so it must succeed despite the warning.
     checked.ok();
 
     // The invalid list does not prevent the service from starting for the other agencies.

@@ -9,13 +9,14 @@ use crate::identity::help::{configured, federation, serial, try_connect, wait_fo
 
 #[test]
 fn nodes_and_the_service_renew_by_themselves_while_jobs_run() {
+    // In this federation, certificates are valid for 20 seconds instead of 30 days.
     let agencies = ["north", "east", "south"];
     let mut federation = configured(&agencies, |_, text| Some(text.replace("\"30d\"", "\"20s\"")));
     // Add latency, so that the job runs long enough while using little processor time.
-    let (url, line) =
+    let (url, relay) =
         (federation.aggregator.url(), LossyRelay::to(federation.aggregator.address()));
-    line.delay(Duration::from_millis(40));
-    federation.node("south").edit("node.toml", |text| text.replace(&url, &line.url()));
+    relay.delay(Duration::from_millis(40));
+    federation.node("south").edit("node.toml", |text| text.replace(&url, &relay.url()));
     federation.serve_nodes();
     let first: Vec<_> = federation.nodes.iter().map(serial).collect();
     let old = NodeCredentials::load(federation.nodes[0].dir()).unwrap();
@@ -62,7 +63,7 @@ fn an_operator_renews_by_hand_with_the_certificate_or_with_a_token() {
     let federation = federation(&["north"]);
     let node = &federation.nodes[0];
     let first = serial(node);
-    let key = node.call(&["fingerprint"]).ok();
+    let fingerprint_output = node.call(&["fingerprint"]).ok();
     node.call(&["renew"]).ok();
     let second = serial(node);
     assert_ne!(first, second);
@@ -79,17 +80,17 @@ fn an_operator_renews_by_hand_with_the_certificate_or_with_a_token() {
     assert_eq!(serial(node), second);
     renew(&federation.aggregator.token("north")).ok();
     assert_ne!(serial(node), second);
-    // The old certificate is now rejected, and the agency's signing key is unchanged.
-    assert_eq!(node.call(&["fingerprint"]).ok(), key);
+    // Both earlier certificates are now revoked, and the agency's signing key is unchanged.
+    assert_eq!(node.call(&["fingerprint"]).ok(), fingerprint_output);
     let list = federation.aggregator.call(&["certificate", "list"]).ok();
     for old in [first, second] {
         assert!(list.lines().any(|l| l.contains(&old) && l.contains("revoked")), "{list}");
     }
     // The node and the aggregator display the same fingerprints.
-    let fingerprint = key.lines().next().unwrap().split_whitespace().last().unwrap().to_owned();
+    let fingerprint = fingerprint_output.lines().next().unwrap().split_whitespace().last().unwrap().to_owned();
     let agencies = federation.aggregator.call(&["agency", "list"]).ok();
     assert!(agencies.contains(&fingerprint), "{agencies}");
     let status = federation.aggregator.call(&["status"]).ok();
-    let aggregator_fingerprint = key.lines().nth(1).unwrap().split_whitespace().last().unwrap();
+    let aggregator_fingerprint = fingerprint_output.lines().nth(1).unwrap().split_whitespace().last().unwrap();
     assert!(status.contains(aggregator_fingerprint), "{status}");
 }

@@ -1,5 +1,5 @@
-//! Tests of revoking a stolen certificate, with all certificates derived from it, and a whole agency. Only a new token
-//! restores access, and old credentials stay invalid.
+//! Tests of revoking a stolen certificate, together with all certificates renewed from it, and of revoking a whole
+//! agency. Only a new token restores access, and old credentials stay invalid.
 
 use tributary_tests::{Federation, Node, SHORT_TIMEOUT};
 use tributary_transport::{ClientOptions, NodeCredentials, TransportError, connect, renew};
@@ -24,6 +24,7 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     let revoke = |serial: &str| federation.aggregator.call(&["certificate", "revoke", serial]);
     revoke("00ff").refused(&["no certificate 00ff", "certificate list"]);
     revoke("north").refused(&["not a serial number", "certificate list"]);
+    // The command prints the number of certificates that it has revoked.
     let stdout = revoke(&serial(&federation.nodes[0])).ok();
     assert!(
         stdout.contains(": 2"),
@@ -43,7 +44,7 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     federation.nodes[0].serve();
     federation.nodes[0].wait_for_session();
     let log = federation.aggregator.process().log();
-    assert!(!log.contains("another signing key"), "the agency has kept its key: {log}");
+    assert!(!log.contains("another signing key"), "the agency must keep its signing key: {log}");
     for old in [&stolen, &renewed] {
         assert_eq!(try_connect(&federation.aggregator, old), refused);
     }

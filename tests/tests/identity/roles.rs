@@ -55,7 +55,7 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     };
     assert_eq!(relative(&out), relative(&federation.export(&id)));
 
-    // Actions that the other roles may not perform.
+    // Researchers and auditors are refused the actions that their roles do not grant.
     let unused_path = root.join("nowhere");
     let unused_path = unused_path.to_str().unwrap();
     let evidence = ["job", "export", &id, "--out", unused_path];
@@ -80,7 +80,8 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
         "an agency",
     ]);
 
-    // A researcher can cancel only their own jobs; an operator can cancel any job.
+    // A researcher can hold or cancel only their own jobs. An operator can cancel any job, or move it to the front of
+    // the queue. These jobs stay queued, because west is not enrolled.
     std::fs::write(file, Job::new(["north", "east", "west"], 3).to_toml()).unwrap();
     let first = call_with_identity(&ada, &["job", "submit", file]).last_line();
     let second = call_with_identity(&ada, &["job", "submit", file]).last_line();

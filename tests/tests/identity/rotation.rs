@@ -22,7 +22,7 @@ fn the_authority_is_replaced_while_a_federation_works() {
     federation.aggregator.call(&["ca", "rotate"]).ok();
     federation.aggregator.call(&["ca", "rotate"]).refused(&["already", "ca retire"]);
     federation.aggregator.process().wait_for_log("certificates reloaded", SHORT_TIMEOUT);
-    // Earlier tokens remain valid, and new members learn both authorities.
+    // A member that enrols during the rotation receives both authorities.
     let west = Node::new("west", &root);
     west.enrol(&federation.aggregator);
     check_renewal_often(&west);
@@ -35,12 +35,13 @@ fn the_authority_is_replaced_while_a_federation_works() {
     let status = || federation.aggregator.call(&["ca", "status"]).ok();
     wait_for("every agency is ready", || status().contains("every agency is ready"));
     assert!(status().contains("researcher/ada"), "the status must also list users: {}", status());
-    // The user's next command adopts the new authority.
+    // A user's identity adopts the new authority when the user runs commands. `ca status` then no longer lists that
+    // user.
     crate::identity::help::call_with_identity(&ada, &["job", "list"]).ok();
     crate::identity::help::call_with_identity(&ada, &["job", "list"]).ok();
     assert!(!status().contains("researcher/ada"), "{}", status());
 
-    // One command renews the certificate and also fetches the new authority.
+    // Bob runs only one command, which suffices to renew his certificate and fetch the new authority.
     crate::identity::help::call_with_identity(&bob, &["job", "list"]).ok();
     let retired = federation.aggregator.call(&["ca", "retire"]).ok();
     assert!(!retired.contains("new token"), "{retired}");

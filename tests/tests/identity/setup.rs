@@ -19,14 +19,14 @@ const CARD: &str = "title = 't'\ndescription = 'd'\ncontact = { name = 'n', emai
 const ANSWERS: &str =
     "path = 'visits.csv'\npreset = 'standard'\nsteward = 'jane'\nno_passphrase = true\n";
 
-/// One command line, run in a folder with this test run's programs.
+/// Builds a command that runs one shell line in `folder`, with this test run's programs first on the `PATH`.
 pub(crate) fn shell(line: &str, folder: &Path) -> Command {
     let programs = binaries::path(Program::Tributary).parent().unwrap().to_owned();
     let search_path = std::env::var_os("PATH").unwrap_or_default();
     let search_path =
         std::env::join_paths([programs].into_iter().chain(std::env::split_paths(&search_path)));
     let mut command = Command::new("bash");
-    // Bash replaces itself with a single command, so signals reach the program.
+    // If the line is a single command, Bash runs it with `exec`, so signals reach the program.
     command.args(["-c", line]).current_dir(folder).env("PATH", search_path.unwrap());
     for name in ["TRIBUTARY_IDENTITY", "TRIBUTARY_NODE_DIR", "TRIBUTARY_AGGREGATOR_DIR"] {
         command.env_remove(name);

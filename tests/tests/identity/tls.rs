@@ -47,7 +47,7 @@ fn tls_1_3_alone_with_a_post_quantum_key_exchange() {
     let (_, transcript) = s_client(&aggregator, &["-tls1_2"]).unwrap();
     assert!(
         transcript.contains("alert protocol version"),
-        "it is the server that refuses: {transcript}"
+        "the refusal must come from the server: {transcript}"
     );
 
     let hybrid = s_client(&aggregator, &["-tls1_3", "-groups", "X25519MLKEM768"]).unwrap();

@@ -106,13 +106,15 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
     fs::rename(servers.file("central-file"), servers.file("central-file.1")).unwrap();
     federation.aggregator.serve();
     let delivered = servers.wait_for_json("signed.jsonl", &["\"waits\"", &job, "not connected"]);
+    // The webhook `/signed` answers its first request with 503 and its second with a redirect to the chat webhook. It
+    // records both in `tried.jsonl`.
     let failed_deliveries = servers.wait_for_json("tried.jsonl", &[]);
     assert!(
         failed_deliveries.len() == 2
             && failed_deliveries.iter().all(|notice| *notice == delivered[0]),
         "{failed_deliveries:?}"
     );
-    assert_eq!(servers.read("chat.jsonl"), "", "no redirect is followed");
+    assert_eq!(servers.read("chat.jsonl"), "", "the redirect must not be followed");
 
     // Configure one node as the guide describes.
     let key = federation.nodes[0].require_approval();
@@ -153,7 +155,7 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
     );
     servers.wait_for_json("signed.jsonl", &["north has withdrawn toy"]);
 
-    // A job that fails because its researcher's access is revoked is also notified, although it never starts.
+    // A job that fails because its researcher's access is revoked also causes a notification, although it never starts.
     let token =
         aggregator.call(&["role", "token", "--role", "researcher", "--name", "ada"]).last_line();
     tributary_files::save(&servers.file("ada.token"), token.as_bytes(), true).unwrap();
@@ -191,6 +193,7 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
         .find_map(|line| line.strip_prefix("hangs")?.split_whitespace().next()?.parse().ok());
     assert!(pending_count >= Some(delivered.len()), "{list}");
     check_copies_match_the_audit_log(&federation, &servers);
+    // The logs must reveal neither the webhooks' paths nor the token and mail password, which both contain "sesame".
     let log = federation.aggregator.process().log() + &federation.nodes[0].process().log();
     assert!(
         !log.contains("sesame") && !log.contains("/chat/") && !log.contains("/signed"),
@@ -214,7 +217,8 @@ fn check_readable_portal_key_warning(federation: &Federation, settings: &str, se
     }
 }
 
-/// Also checks that no password is sent over a connection that should be encrypted but is not.
+/// Checks that each misconfigured target fails with the right reason and receives nothing, and that no password is sent
+/// over a connection that should be encrypted but is not.
 fn check_untrusted_servers_receive_nothing(
     federation: &Federation,
     settings: &str,
@@ -251,6 +255,8 @@ fn check_untrusted_servers_receive_nothing(
         checked.stderr
     );
     let output = federation.aggregator.call(&["follow", "test"]).refused(&[]);
+    // Each target with a part of its error. `nameless` has no client certificate, `gone` names a missing token file,
+    // and 535 is SMTP's code for failed authentication.
     for (name, why) in [
         ("hook", "UnknownIssuer"),
         ("syslog", "UnknownIssuer"),

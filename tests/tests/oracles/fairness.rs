@@ -13,7 +13,8 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
 use tributary_tests::{python, root};
 
-/// Changes to the job of `states.toml`. Without noise, a job may not request per-agency statistics.
+/// Text replacements in the job of `states.toml`. They turn off the noise, remove the attribution (a job without noise
+/// may not request per-agency statistics), and add age groups.
 const CHANGES: [(&str, &str); 3] = [
     ("mode = \"record\"\nepsilon = 2.0", "mode = \"none\""),
     ("attribution = true\n", ""),
@@ -26,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 #[test]
 fn group_metrics_match_fairlearn() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: long; `cargo xtask test --all` runs it");
+        println!("skipped: this test is slow; `cargo xtask test --all` runs it");
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));

@@ -70,6 +70,7 @@ fn check_with_another_accountant(plan: &Plan) {
         series.release = series.release.for_survivors(plan.thresholds.u_min);
     }
     let (planned, tolerant) = (recomputed(&planned), recomputed(&tolerant));
+    // A privacy statement has one epsilon for each of four adversaries.
     assert_eq!((planned.len(), tolerant.len()), (4, 4));
     let is_within = planned.iter().zip(&tolerant).all(|(p, t)| *t <= p * (1.0 + 1e-6));
     assert!(is_within, "{planned:?} {tolerant:?}");
@@ -78,6 +79,7 @@ fn check_with_another_accountant(plan: &Plan) {
 #[test]
 fn whole_cohort_attempt_narrows_a_count_interval_at_equal_cost() {
     let [adaptive, in_advance] = plans(COUNT_QUERY, 10);
+    // The half-width of the count's 95 % interval when all ten agencies survive.
     let half_width = |plan: &Plan, kind| {
         (1.96 * plan.main().for_attempt(kind, 10).noise_in_units(10)).round() as u32
     };

@@ -54,6 +54,7 @@ fn the_estimators_follow_scikit_learn() {
     run_python_tests(&["test_estimators.py"], INTEROP);
 }
 
+/// Skipped unless the trainer program has been built.
 #[test]
 fn custom_model_guide_produces_a_learning_curve() {
     if program_is_built() {
@@ -64,7 +65,7 @@ fn custom_model_guide_produces_a_learning_curve() {
 #[test]
 fn dask_cluster_trains_the_same_model_as_one_machine() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        return println!("skipped: starts a cluster of Dask; `cargo xtask test --all` runs it");
+        return println!("skipped: starts a Dask cluster; `cargo xtask test --all` runs it");
     }
     if program_is_built() {
         run_python_tests(&["test_cluster.py"], ("distributed", "cluster.txt"));

@@ -23,7 +23,7 @@ fn folder() -> PathBuf {
 /// to install, so only `cargo xtask test --all` uses it.
 pub(crate) fn python() -> Option<PathBuf> {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: long; `cargo xtask test --all` runs it");
+        println!("skipped: this test is slow; `cargo xtask test --all` runs it");
         return None;
     }
     match find_python() {
@@ -178,7 +178,7 @@ fn recomputed_epsilon(python: &Path, job: &JobPrivacy) -> f64 {
 }
 
 #[test]
-fn the_default_noise_of_measurements_divides_the_target_epsilon() {
+fn default_noise_gives_statistics_and_evaluation_their_shares_of_the_target_epsilon() {
     let Some(python) = python() else { return };
     let toy = include_str!("../../../simulations/scenarios/toy-job.toml");
     let (job_prefix, _) = toy.split_once("[training]").unwrap();
@@ -195,10 +195,12 @@ fn the_default_noise_of_measurements_divides_the_target_epsilon() {
         };
         let total_share = share(&job.main, &job.others);
         assert!((0.95..=1.0).contains(&total_share), "{target}: {total_share}");
-        // Gaussian mechanisms compose additively in mu^2, where mu is sensitivity over noise deviation. The statistics
-        // round's 8 % of mu^2 is 28 % of mu, and slightly less of epsilon. At epsilon 2 it takes 4 % of mu^2.
+        // Gaussian mechanisms compose additively in mu^2, where mu is the sensitivity divided by the noise's standard
+        // deviation. The statistics round gets up to 8 % of mu^2, which is 28 % of mu and a slightly smaller share of
+        // epsilon. At epsilon 2, the round gets only 4 % of mu^2, which is 20 % of mu.
         let statistics_share = share(&statistics, &[]);
         assert!((0.16..=0.28).contains(&statistics_share), "{target}: {statistics_share}");
+        // Held-out records are not trained on, so evaluation and statistics together may use the whole target.
         let held_out_share = share(&evaluation, &[statistics]);
         assert!((0.95..=1.0).contains(&held_out_share), "{target}: {held_out_share}");
     }

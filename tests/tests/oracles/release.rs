@@ -20,7 +20,7 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
 use tributary_tests::{python, root};
 
-/// The modules that the script imports, one per required package.
+/// The modules that `release.py` imports, one per required package.
 const MODULES: &str = "cyclonedx, in_toto_attestation, model_signing, prov, securesystemslib";
 
 /// Timeout for a simulation of the toy job.
@@ -65,7 +65,7 @@ fn verify_prints_the_lineage_or_the_defects_of_a_release() {
 #[test]
 fn reference_validators_accept_a_release() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: long; `cargo xtask test --all` runs it");
+        println!("skipped: this test is slow; `cargo xtask test --all` runs it");
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));

@@ -18,8 +18,8 @@ use super::at_agencies::{CARD, job_of};
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 const FORMULA: &str = "x1 ~ kind";
 
-/// Publishes a dataset card and allows queries. `keys` holds additional policy settings.
-fn prepare(node: &Node, keys: &str) {
+/// Publishes a dataset card and allows queries. `extra_settings` is added to the policy.
+fn prepare(node: &Node, extra_settings: &str) {
     let file = node.dir().join("card.toml");
     std::fs::write(&file, CARD.replace("min = -2, max = 2", "min = -8, max = 8")).unwrap();
     node.call(&["dataset", "card", "--name", "toy", "--set", file.to_str().unwrap()]).ok();
@@ -28,7 +28,7 @@ fn prepare(node: &Node, keys: &str) {
             |line: &&str| ["operations = ", "modes = "].iter().any(|key| line.starts_with(key));
         let other_lines: Vec<&str> = policy.lines().filter(|line| !is_replaced(line)).collect();
         format!(
-            "operations = [\"query\"]\nmodes = [\"record\", \"none\"]\n{keys}\n{}\n",
+            "operations = [\"query\"]\nmodes = [\"record\", \"none\"]\n{extra_settings}\n{}\n",
             other_lines.join("\n")
         )
     });
@@ -51,6 +51,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     };
     eventually("every agency is available for queries", SHORT_TIMEOUT, || {
         let plan = regress(&["--plan"]);
+        // The command prints "without" for each agency that it has to leave out.
         if plan.code == Some(0) && !plan.stderr.contains("without") {
             Ok(())
         } else {
@@ -85,7 +86,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
         );
     }
 
-    // The same request and the job's identifier both give the stored result.
+    // Repeating the request returns the stored result, and so does a lookup by the job's identifier.
     assert_eq!(regress(&["--epsilon", "2", "--format", "json"]).ok(), result);
     assert_eq!(
         federation.aggregator.call(&["regress", "--job", &job, "--format", "json"]).ok(),

@@ -94,7 +94,8 @@ fn agencies_answer_a_query_and_are_charged_once() {
         call_with_identity(&ada, &[&["query", QUERY][..], extra_arguments].concat())
     };
 
-    // Dataset cards and sessions appear shortly after the nodes start.
+    // Dataset cards and sessions appear shortly after the nodes start. Until then, the command reports that it runs
+    // "without" some agencies.
     let plan = eventually("every agency is available for queries", SHORT_TIMEOUT, || {
         let Outcome { code, stdout, stderr, .. } = run_query(&["--plan"]);
         let complete = code == Some(0) && !stderr.contains("without");

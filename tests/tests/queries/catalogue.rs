@@ -125,10 +125,11 @@ fn assert_valid_dcat(file: &Path) {
     call(Command::new(python).arg(script).arg(schema).arg(file)).ok();
 }
 
-/// Reads a description with the reference library of Croissant. Its dependencies take minutes to install.
+/// Validates a dataset description in Croissant format with the reference library `mlcroissant`, whose dependencies
+/// take minutes to install.
 fn assert_valid_croissant(file: &Path) {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
-        println!("skipped: long; `cargo xtask test --all` runs it");
+        println!("skipped: this check is slow; `cargo xtask test --all` runs it");
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));

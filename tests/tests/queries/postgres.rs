@@ -53,6 +53,7 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
     };
     let _pool = server.pool("transaction");
     let pooled = write("a.toml", "transaction", POOL_PORT, "SELECT id, dose FROM t");
+    // The 140 rows of `public.t` are declared as 200 records, because the count is rounded up.
     let before = server.query_count();
     assert!(
         add("a", &pooled).ok().contains("a: 200 records"),

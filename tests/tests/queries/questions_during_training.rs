@@ -23,7 +23,7 @@ noise_multiplier = 20.0
 answer = { columns = [{ name = "n", formula = { rows = { table = 0 } } }] }
 "#;
 
-/// Three agencies whose policies allow queries, not running yet.
+/// Returns a federation of three agencies whose policies allow queries. The nodes are not started.
 fn enrolled() -> Federation {
     let federation = Federation::enrolled(&["north", "east", "south"]);
     for node in &federation.nodes {
@@ -91,7 +91,7 @@ fn query_awaiting_approval_does_not_block_others() {
 }
 
 #[test]
-fn a_dataset_is_registered_beside_a_running_job() {
+fn a_dataset_can_be_registered_while_a_job_runs() {
     let mut federation = Federation::start(&["north", "east", "south", "isle"]);
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 2);
@@ -107,7 +107,7 @@ fn a_dataset_is_registered_beside_a_running_job() {
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     let isle = federation.node("isle");
     isle.settled_budget("toy");
-    // Only one process wrote the budget ledger at a time: it is intact, and no attempt was sent twice.
+    // Only one process wrote the budget ledger at a time: it is intact, and no attempt was charged twice.
     let charges = isle.charges();
     let distinct: std::collections::BTreeSet<_> = charges.iter().collect();
     assert_eq!(distinct.len(), charges.len());

@@ -40,7 +40,7 @@ fn a_job_beyond_the_datasets_limit_fails_and_names_the_agency() {
         let after = federation.node("south").settled_budget("spent");
         assert!(after["spent"].as_f64() > before["spent"].as_f64(), "{before} {after}");
         assert!(after["spent"].as_f64() <= after["limit"].as_f64(), "{after}");
-        assert!(completed_jobs < 8, "the limit does not hold: {after}");
+        assert!(completed_jobs < 8, "the budget limit is not enforced: {after}");
         before = after;
     };
     assert!(completed_jobs > 0, "{failed_status}");
@@ -55,7 +55,7 @@ fn a_job_beyond_the_datasets_limit_fails_and_names_the_agency() {
     for agency in ["north", "east", "south"] {
         federation.node(agency).settled_budget("spent");
     }
-    assert_eq!(federation.node("south").budget("spent"), before, "a refusal costs nothing");
+    assert_eq!(federation.node("south").budget("spent"), before, "a refused job must not spend budget");
 
     // The same job runs on a dataset with unspent budget, and a smaller job fits the remaining budget.
     assert_eq!(submit(&federation, &job("fresh", "1.5"))["state"], "done");

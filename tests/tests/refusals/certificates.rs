@@ -12,7 +12,7 @@ use tributary_transport::{
 const HOUR: Duration = Duration::from_secs(3600);
 
 #[test]
-fn a_foreign_or_expired_certificate_does_not_get_in() {
+fn a_foreign_or_expired_certificate_is_rejected() {
     let mut federation = Federation::enrolled(&["north"]);
     let node_dir = federation.nodes[0].dir().to_owned();
     let valid_credentials = NodeCredentials::load(&node_dir).unwrap();

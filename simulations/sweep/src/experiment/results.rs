@@ -1,4 +1,4 @@
-//! The results of a sweep: single runs, rows with mean and spread over seeds, and their tables.
+//! The results of a sweep: single runs, rows with the mean and standard deviation over seeds, and their tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,9 +85,10 @@ pub struct Run {
     /// Fraction of the triggered records that are predicted as the backdoor's target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backdoor_success: Option<f64>,
-    /// Metrics without and with per-agency logit offsets, where these are used.
+    /// Metrics without per-agency logit offsets. Only the inventory benchmark records them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quality: Option<Quality>,
+    /// Like `quality`, but with per-agency logit offsets. Absent if each agency has its own model.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub with_offsets: Option<Quality>,
     /// The primary metric by number of completed rounds.
@@ -96,10 +97,11 @@ pub struct Run {
     /// Epsilon charged after each secure round, if a curve is recorded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub epsilon_by_round: Vec<f64>,
-    /// The values of the other varied settings.
+    /// The values of the varied settings, except mode and epsilon.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
-    /// The values that the run's `[[vary]]` entry sets. Other entries may set different values, or none.
+    /// Like `settings`, but including the values that are constant within the run's `[[vary]]` entry. Other entries may
+    /// set these differently, or not at all.
     #[serde(skip)]
     pub given: BTreeMap<String, String>,
 }
@@ -158,8 +160,8 @@ pub struct Row {
 }
 
 impl Row {
-    /// Returns the primary metric and its name. The first available one is used: bits per token, explained share,
-    /// squared error, mean accuracy of the sites, AUC or accuracy.
+    /// Returns the mean and standard deviation of the primary metric, and its display name. The first available one is
+    /// used: bits per token, explained share, squared error, mean accuracy of the sites, AUC or accuracy.
     pub fn quality(&self) -> ((f64, f64), &'static str) {
         let order = [
             ("bits", "bits per token"),
@@ -174,7 +176,7 @@ impl Row {
         first.unwrap_or((self.figure("accuracy").unwrap_or_default(), "accuracy"))
     }
 
-    /// Returns the mean and spread of a metric from [`FIGURES`], if all of the row's runs have that metric.
+    /// Returns the mean and standard deviation of a metric from [`FIGURES`], if all of the row's runs have that metric.
     pub fn figure(&self, name: &str) -> Option<(f64, f64)> {
         *self.figures.get(name)?
     }
@@ -290,8 +292,8 @@ pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
     out
 }
 
-/// Accuracy and AUC of each agency's own held-out records, averaged over the seeds: alone, pooled, and
-/// federated without and with privacy.
+/// Renders a table of the accuracy and AUC on each agency's own held-out records, averaged over the seeds. It has
+/// columns for training alone, on the pooled data, and federated without and with privacy.
 fn by_site(rows: &[Row], runs: &[Run]) -> String {
     let is_shown = |row: &&Row| match row.what {
         TrainingMethod::Federated => {

@@ -70,8 +70,8 @@ impl<'a> Runner<'a> {
         undisturbed.attacks.clear();
         let faults = (!undisturbed.faults.is_empty()).then(|| format!("{:?}", undisturbed.faults));
         let condition_text = (undisturbed != *conditions).then(|| format!("{conditions:?}"));
-        // A baseline's result stores its settings, so they enter the key. A federated cell's name already contains
-        // them.
+        // A baseline's result stores the values of the varied settings, so they enter the key. A federated cell's name
+        // already contains them.
         let includes_settings =
             cell.method != TrainingMethod::Federated && !cell.settings.is_empty();
         let settings = includes_settings.then(|| format!("{:?}", cell.settings));
@@ -96,7 +96,8 @@ impl<'a> Runner<'a> {
         Ok(self.cache.find(&sweep_cell.cell.name, &self.key(sweep_cell)?))
     }
 
-    /// Calls `train` for each cell without a cached result, `jobs` at a time.
+    /// Calls `train` for each cell without a cached result, `jobs` at a time. The first of the `listeners` receives
+    /// status lines, and the second the number of completed cells.
     pub fn run(
         &self,
         cells: &[&SweepCell],
@@ -238,7 +239,8 @@ impl<'a> Runner<'a> {
         tests.iter().map(|table| Ok(measure(trainer.as_mut(), &model, table)?)).collect()
     }
 
-    /// Runs a cell's federation and records its hyperparameters in `run`. `visit` receives each replayed state.
+    /// Runs a cell's federation and records its hyperparameters in `run`. The rounds are then replayed from the job's
+    /// evidence, and `visit` receives each state.
     pub fn federate(
         &self,
         (cell, conditions): (&Cell, &Conditions),
@@ -346,6 +348,7 @@ pub fn write_jobs(written: &WrittenFiles, cells: &[SweepCell]) -> Result<(), Sim
 
 /// Returns the metric that a learning curve shows.
 fn curve_metric(job: &JobSpec, evaluation: &Evaluation) -> Result<f64, SimulationError> {
+    // For numeric targets, `log_loss` is the mean squared error.
     let error = evaluation.log_loss.filter(|_| job.data.targets_are_features());
     let explained = evaluation.errors.and_then(|errors| errors.explained);
     require_defined(

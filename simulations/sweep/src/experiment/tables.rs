@@ -1,7 +1,7 @@
 //! Provides the tables of a sweep's cells, from an existing folder or from a scenario that partitions, generates or
 //! poisons them. Derived tables are built once and shared by all cells and tasks.
 //!
-//! This module is independent of cells. It only needs to know which scenario sections cannot affect tables.
+//! This module does not depend on the `Cell` type. It only needs to know which scenario sections cannot affect tables.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -51,8 +51,8 @@ impl<'a> Sources<'a> {
         Self { path, agencies, by_scenario: BTreeMap::new(), file_hashes: BTreeMap::new() }
     }
 
-    /// Returns the source for a cell with this scenario. Unless tables are poisoned, cells share them regardless of
-    /// their number of agencies, so that all are evaluated on the same records.
+    /// Returns the source for a cell with this scenario. Unless tables are poisoned, cells with different numbers of
+    /// agencies share the same tables, so that all are evaluated on the same records.
     pub fn source_for(
         &mut self,
         mut scenario: Table,

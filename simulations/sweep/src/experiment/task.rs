@@ -3,7 +3,7 @@
 
 use std::str::FromStr;
 
-/// Every N-th cell from the K-th on, both counted from 0: written `K/N`.
+/// Task K of N, written `K/N`. It consists of the cells whose zero-based index modulo N is K.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Task {
     index: usize,
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tasks_share_all_cells() {
+    fn every_cell_belongs_to_exactly_one_task() {
         let tasks = ["0/3", "1/3", "2/3"].map(|text| text.parse::<Task>().unwrap());
         for cell in 0..10 {
             assert_eq!(tasks.iter().filter(|task| task.has(cell)).count(), 1, "{cell}");

@@ -28,7 +28,8 @@ const MAX_NAME_LENGTH: usize = 180;
 /// adaptive clipping and compact encoding.
 const NOISE_KEYS: [&str; 4] = ["epsilon", "noise_multiplier", "adaptive_clip", "compact"];
 
-/// Returns one cell, without a seed, per combination. The entry may also override settings of the `scenario`.
+/// Returns one cell per combination of the `[[vary]]` entry `overrides`, which applies to the `base` job and to the
+/// `scenario`. The caller sets each cell's seed.
 pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cell>, String> {
     let mut overrides = overrides.clone();
     sections::normalise_spelling(&mut overrides);
@@ -65,6 +66,7 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
         return Err("vary: a list is empty, so there is nothing to run".into());
     }
     for overrides in expanded.iter_mut().filter(|overrides| disables_privacy(overrides)) {
+        // Mode `none` takes neither `epsilon` nor `noise_multiplier`.
         remove_noise_keys(overrides, 2);
     }
     let values: Vec<_> = expanded.iter().map(leaves).collect();
@@ -136,8 +138,8 @@ pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<JobSpec, Strin
     merge(&mut job, overrides);
     let text = toml::to_string(&job).map_err(|e| e.to_string())?;
     JobSpec::from_toml(&text).map_err(|e| {
-        // For a misspelt key, the job parser suggests the correct one only if the job lacks it, and otherwise lists
-        // all keys. Add the suggestion in that case.
+        // For a misspelt key, the job parser suggests the correct one only if the job does not already set that key.
+        // Otherwise it just lists all valid keys, so the suggestion is added here.
         let problem = e.to_string();
         match nearest_alternative(&problem) {
             Some(suggestion) => format!("{problem}; did you mean `{suggestion}`?"),
@@ -167,7 +169,7 @@ pub fn strip_settings<'a>(settings: &BTreeMap<String, String>, label: &'a str) -
     label.strip_suffix(label_suffix(settings).as_str()).unwrap_or(label)
 }
 
-/// Shortens a name so that it fits in a file name together with its affixes.
+/// Shortens a name so that it fits in a file name together with the prefix and suffix that are added to it.
 fn shorten_name(mut name: String) -> String {
     if name.len() > MAX_NAME_LENGTH {
         let hash = tributary_secagg::hash("tributary/cell/v1", &[name.as_bytes()]).to_string();
