@@ -44,7 +44,7 @@ pub(super) static ALL: [Feature; 13] = [
     },
     Feature {
         is_used_by: |spec| {
-            spec.model.family().custom_network().is_some_and(|own| own.base.is_some())
+            spec.model.family().custom_network().is_some_and(|network| network.base.is_some())
         },
         field: "model.base",
         name: "custom networks with pretrained weights",
@@ -120,6 +120,7 @@ mod tests {
         );
         let older = crate::Manifest { version: 11, ..job.manifest().clone() };
         assert!(older.validate().unwrap_err().to_string().contains("knows no projects"));
+        // Only a job of the same project may continue training the project's model.
         let other = plain.spec().clone().in_project("other").unwrap();
         for next in [plain.spec(), &other] {
             let error = crate::model::start::check_continuation(job.manifest(), next)
