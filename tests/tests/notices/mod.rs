@@ -296,7 +296,7 @@ fn check_copies_match_the_audit_log(federation: &Federation, servers: &Servers) 
     assert!(last["sequence"].as_u64() > Some(10), "{last}");
     let output = run(&fences("sh")[1], north, servers);
     assert!(
-        output.contains("copy.jsonl holds")
+        output.contains("copy.jsonl is valid")
             && output.contains("the beginning of this node's audit log"),
         "{output}"
     );

@@ -142,7 +142,7 @@ fn has_word(text: &str, name: &str) -> bool {
 mod tests {
     use super::*;
     use crate::fixtures::groups;
-    use crate::fixtures::queries::QUESTION;
+    use crate::fixtures::queries::QUERY_JOB;
 
     const GUIDE: &str = include_str!("../../../../docs/agency/approve.md");
 
@@ -175,7 +175,7 @@ mod tests {
         let repair_section =
             "\n[repair]\nby = \"sex\"\nkeep = [[0.5, 1.0], [1.0, 0.5]]\nshare = 0.7\n";
         let training_job = groups::job("") + repair_section + "\n[card]\nlimits = \"none\"\n";
-        for job in [training_job, QUESTION.to_owned()] {
+        for job in [training_job, QUERY_JOB.to_owned()] {
             let mut spec = JobSpec::from_toml(&job).unwrap();
             (spec.study, spec.project) = (Some("77".repeat(32)), Some("cardio".to_owned()));
             let fields = serde_json::to_value(&spec).unwrap();
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn analysis_without_noise_requires_review() {
-        let mut spec = JobSpec::from_toml(QUESTION).unwrap();
+        let mut spec = JobSpec::from_toml(QUERY_JOB).unwrap();
         let summary = r#"{"summary": {"characteristics": [{"number": {"column": "x", "min": 0.0, "max": 10.0}}]}}"#;
         spec.query.as_mut().unwrap().analysis = Some(serde_json::from_str(summary).unwrap());
         assert_eq!(find_review_reason(&spec, true), None);

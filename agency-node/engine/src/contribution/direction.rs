@@ -8,7 +8,7 @@ use super::{Contribution, ContributionError, LocalSum, RoundInput, attribution_m
 pub(super) struct Direction;
 
 impl Contribution for Direction {
-    /// Sums over all records, including held-out ones: see [`fairness::Direction::add_training`].
+    /// Sums over all records, including held-out ones: see [`fairness::Direction::add_to_hessian`].
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         let (job, _) = input.job()?;
         let direction = fairness::Direction::from_job(job, input.state);
@@ -23,11 +23,11 @@ impl Contribution for Direction {
                 let group_sums::PredictedRecord { groups, label, inputs, probability, is_kept } =
                     *record;
                 if is_kept {
-                    // `add_training` adds the record to the Hessian, and `add_held_out` adds it to the gap's gradient.
+                    // `add_to_hessian` adds the record to the Hessian, and `add_to_gradient` adds it to the gap's gradient.
                     // Despite their names, both apply to training and held-out records.
-                    direction.add_training(label, inputs, probability, out);
+                    direction.add_to_hessian(label, inputs, probability, out);
                 }
-                direction.add_held_out(groups, label, inputs, probability, out);
+                direction.add_to_gradient(groups, label, inputs, probability, out);
             },
         )
     }

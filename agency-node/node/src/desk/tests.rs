@@ -447,7 +447,7 @@ async fn study_text_is_html_escaped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn query_summary_is_listed_and_html_escaped() {
-    let query_job = queries::QUESTION.replace("\"1\"", &format!("\"{SCRIPT}\""));
+    let query_job = queries::QUERY_JOB.replace("\"1\"", &format!("\"{SCRIPT}\""));
     let (_root, dir, _) = node_with_pending_job_from(&query_job).await;
     let page = DeskClient::enter(&dir, None).await.get("/requests").await;
     assert!(

@@ -121,10 +121,10 @@ fn missing_field_hides_no_other_error_and_facts_are_reserved() {
 fn control_and_bidi_characters_are_rejected() {
     for bad in ["a\\u001b[31mb", "a\\nb", "a\\u202eb"] {
         let found = mistakes(&edited_card(&[("three airports", bad)]));
-        assert!(found[0].starts_with("description: at most 2000 printable"), "{found:?}");
+        assert!(found[0].starts_with("description: must be at most 2000 printable"), "{found:?}");
         let found =
             mistakes(&edited_card(&[("[columns.origin]", &format!("[columns.\"{bad}\"]"))]));
-        assert!(found[0].starts_with("columns: at most 256 printable"), "{found:?}");
+        assert!(found[0].starts_with("columns: must be at most 256 printable"), "{found:?}");
     }
 }
 

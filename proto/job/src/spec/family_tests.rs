@@ -166,7 +166,7 @@ fn encoder_without_a_label_needs_valid_masking_settings() {
         "",
         "model.masking: is missing: without a label an encoder predicts masked",
     );
-    assert_message("masking = 0.15", "masking = 0.6", "model.masking: 0.6: between 0.01 and 0.5");
+    assert_message("masking = 0.15", "masking = 0.6", "model.masking: 0.6: must be between 0.01 and 0.5");
     assert_message(
         "masked = true",
         "",

@@ -11,7 +11,7 @@ use tributary_job::spec::{
 };
 
 use super::*;
-use crate::fixtures::queries::{QUESTION, card_for};
+use crate::fixtures::queries::{QUERY_JOB, card_for};
 use crate::fixtures::{JOB, policy};
 
 /// An empty table that has every column and records which ones are selected.
@@ -74,7 +74,7 @@ fn jobs() -> Vec<JobSpec> {
         bounds_from: BoundsFrom::Public,
     };
     let base_job = JobSpec::from_toml(JOB).unwrap();
-    let mut query_job = JobSpec::from_toml(QUESTION).unwrap();
+    let mut query_job = JobSpec::from_toml(QUERY_JOB).unwrap();
     query_job.query.as_mut().unwrap().person =
         Some(Person { column: "patient".into(), records: 2 });
     let job = |data: DataSpec| JobSpec { data, ..base_job.clone() };

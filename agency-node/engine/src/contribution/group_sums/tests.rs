@@ -53,8 +53,8 @@ fn group_sums_match_a_reference_loop() {
                 }
                 ("direction", _) => {
                     let direction = Direction::from_job(job, &state).unwrap();
-                    direction.add_training(label, &x, p, &mut expected);
-                    direction.add_held_out(groups, label, &x, p, &mut expected);
+                    direction.add_to_hessian(label, &x, p, &mut expected);
+                    direction.add_to_gradient(groups, label, &x, p, &mut expected);
                 }
                 ("attribution", false) => {
                     let scores = Scores::from_job(job, &state).unwrap();

@@ -14,7 +14,7 @@ use crate::budget_ledger::{BudgetLedger, BudgetLimit, JobCost, ProtectedUnit};
 use crate::engine::{
     DatasetProblem, DatasetSource, Engine, Now, StateChange, StoredJob, TrainerHandle,
 };
-use crate::fixtures::queries::QUESTION;
+use crate::fixtures::queries::QUERY_JOB;
 use crate::fixtures::{Federation, JOB, TABLE, job_without_noise, now};
 
 fn job_end_frame(federation: &Federation) -> ToNode {
@@ -69,7 +69,7 @@ fn empty_or_wrong_format_file_is_reported_as_unreadable() {
     // A training job waits, since the file may soon be complete. A query continues without this agency.
     let (deferred, refused) = (RefusalCode::NotApproved, RefusalCode::SchemaMismatch);
     for (job, file, expected) in
-        [(JOB, "", deferred), (QUESTION, "", refused), (QUESTION, "PK\u{3}\u{4}", refused)]
+        [(JOB, "", deferred), (QUERY_JOB, "", refused), (QUERY_JOB, "PK\u{3}\u{4}", refused)]
     {
         let mut federation = Federation::with_tables(job, vec![file.to_owned(); 5]);
         let JobDecision::Refused { code, text, .. } = federation.answer(0) else {

@@ -14,7 +14,7 @@ use crate::budget_ledger::{BudgetLedger, project_key};
 use crate::consent::ANY_VERSION;
 use crate::engine::{Engine, job_cost};
 use crate::fixtures::now;
-use crate::fixtures::queries::{SHOWN, card, replace_with_query};
+use crate::fixtures::queries::{SHOWN_COLUMNS, card, replace_with_query};
 use crate::fixtures::studies::{canonical, study};
 
 fn cardio_study(title: &str) -> Study {
@@ -281,7 +281,7 @@ fn project_required_policy_needs_a_steward_approved_charter() {
             (policy.approval.required, policy.approval.project_required) =
                 (false, is_project_required);
         });
-        fixture.federation.engines[0].set_cards(card(SHOWN));
+        fixture.federation.engines[0].set_cards(card(SHOWN_COLUMNS));
         fixture
     };
     let mut fixture = fixture_with_requirement(true);

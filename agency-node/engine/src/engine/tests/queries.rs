@@ -10,7 +10,7 @@ use tributary_secagg::{EpochFacts, NodeSet, ServerOutput, ServerRound};
 use tributary_wire::session::{JobDecision, RefusalCode};
 
 use crate::engine::StoredJob;
-use crate::fixtures::queries::{QUESTION, card};
+use crate::fixtures::queries::{QUERY_JOB, card};
 use crate::fixtures::wire::charges;
 use crate::fixtures::{Federation, outgoing_messages, policy};
 use crate::policy::{Approval, Automatic, Policy};
@@ -22,7 +22,7 @@ fn table() -> String {
 }
 
 fn new_federation() -> Federation {
-    Federation::with_tables(QUESTION, vec![table(); 5])
+    Federation::with_tables(QUERY_JOB, vec![table(); 5])
 }
 
 /// Runs an attempt and returns the published sum. With `skip_certificate`, the round is not certified.
@@ -125,7 +125,7 @@ fn query_runs_on_any_table_that_has_its_columns() {
     let tables =
         ["x,y\n", "x,y\nmany,?\n,\n", "x,y\n1\n1,0,0\n", "y,x\n1,99\n", "x,y,z\n1,0,\"open\n"];
     let tables = tables.map(str::to_owned).to_vec();
-    let mut federation = Federation::with_tables(QUESTION, tables).accepted();
+    let mut federation = Federation::with_tables(QUERY_JOB, tables).accepted();
     let epoch_facts = federation.agree_keys(1);
     run_query_attempt(&mut federation, &epoch_facts, 0, false);
     assert!(federation.reports.is_empty(), "{:?}", federation.notes);
@@ -134,7 +134,7 @@ fn query_runs_on_any_table_that_has_its_columns() {
 #[test]
 fn a_hidden_column_is_refused_as_if_it_were_missing() {
     let answer_with = |tables: Vec<String>, cards: BTreeMap<String, String>| {
-        let mut federation = Federation::with_tables(QUESTION, tables);
+        let mut federation = Federation::with_tables(QUERY_JOB, tables);
         federation.engines[0].set_cards(cards);
         federation.answer(0)
     };

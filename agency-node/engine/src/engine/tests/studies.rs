@@ -13,7 +13,7 @@ use crate::consent::statement::parse_time;
 use crate::consent::{ANY_VERSION, Approval, Decision, MAX_WAITING};
 use crate::engine::{Engine, StateChange, job_cost};
 use crate::fixtures::now;
-use crate::fixtures::queries::{SHOWN, card, replace_with_query};
+use crate::fixtures::queries::{SHOWN_COLUMNS, card, replace_with_query};
 use crate::fixtures::studies::{canonical, study};
 
 const APPROVAL_EXPIRY: &str = "2026-01-31T00:00:00Z";
@@ -27,7 +27,7 @@ pub(super) fn offer(fixture: &mut ConsentFixture, study: &Study) -> Vec<FromNode
 /// Offers a study to all agencies and makes the fixture's job name it. Also publishes a dataset card that shows the
 /// job's columns. Returns the study's hash.
 pub(super) fn attach_study_to_job(fixture: &mut ConsentFixture, study: &Study) -> String {
-    fixture.federation.engines[0].set_cards(card(SHOWN));
+    fixture.federation.engines[0].set_cards(card(SHOWN_COLUMNS));
     for i in 0..5 {
         let offer = fixture.federation.study_offer(study);
         fixture.federation.deliver_frame(i, offer);
@@ -433,7 +433,7 @@ fn study_approval_covers_only_columns_on_the_card() {
         let expected =
             if is_query { RefusalCode::SchemaMismatch } else { RefusalCode::NotApproved };
         assert_eq!(code(card(&format!("{x}, {hidden}"))), expected);
-        assert_eq!(answer(is_query, card(SHOWN)), JobDecision::Accepted);
+        assert_eq!(answer(is_query, card(SHOWN_COLUMNS)), JobDecision::Accepted);
     }
 }
 

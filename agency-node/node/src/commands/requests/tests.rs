@@ -230,7 +230,7 @@ async fn brief_warns_that_attribution_publishes_per_agency_numbers() {
 
 #[tokio::test]
 async fn query_brief_shows_the_query_and_its_budget_share() {
-    let (_root, dir, hash) = node_with_pending_job_from(queries::QUESTION).await;
+    let (_root, dir, hash) = node_with_pending_job_from(queries::QUERY_JOB).await;
     let context = context(&dir).await;
     let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
     let text = render(&context.brief(&job));
@@ -256,7 +256,7 @@ async fn query_brief_shows_the_query_and_its_budget_share() {
 #[tokio::test]
 async fn listed_query_summary_has_no_control_characters() {
     let (_root, dir, _) =
-        node_with_pending_job_from(&queries::QUESTION.replace("\"1\"", "\"a\\u009b2Jb\"")).await;
+        node_with_pending_job_from(&queries::QUERY_JOB.replace("\"1\"", "\"a\\u009b2Jb\"")).await;
     let rows = list_requests(&context(&dir).await, true).await.unwrap();
     let asks = rows[0].asks.as_ref().unwrap();
     assert!(asks.starts_with("Of all rows, for each y (0, ") && asks.contains("number of rows"));
@@ -267,7 +267,7 @@ async fn listed_query_summary_has_no_control_characters() {
 
 #[tokio::test]
 async fn steward_is_warned_of_columns_that_a_query_cannot_parse() {
-    let (root, dir, hash) = node_with_pending_job_from(queries::QUESTION).await;
+    let (root, dir, hash) = node_with_pending_job_from(queries::QUERY_JOB).await;
     let context = context(&dir).await;
     let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
     let write = |text: String| std::fs::write(root.path().join("t.csv"), text).unwrap();
@@ -286,7 +286,7 @@ async fn steward_is_warned_of_columns_that_a_query_cannot_parse() {
 
 #[tokio::test]
 async fn steward_is_warned_if_row_count_does_not_fit_the_declared_records() {
-    for job in [queries::QUESTION, crate::fixtures::JOB] {
+    for job in [queries::QUERY_JOB, crate::fixtures::JOB] {
         let (root, dir, hash) = node_with_pending_job_from(job).await;
         let context = context(&dir).await;
         let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
@@ -335,7 +335,7 @@ async fn finished_requests_do_not_evict_a_pending_job() {
 
 #[tokio::test]
 async fn accepted_query_stays_viewable_after_its_request_is_evicted() {
-    let (_root, dir, hash) = node_with_pending_job_from(queries::QUESTION).await;
+    let (_root, dir, hash) = node_with_pending_job_from(queries::QUERY_JOB).await;
     let storage = dir.storage().await.unwrap();
     let manifest = storage.requests().await.unwrap().remove(0).manifest;
     let accepted = StateChange::Accepted { entry: None, job: hash.clone(), manifest };

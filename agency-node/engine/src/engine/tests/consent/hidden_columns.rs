@@ -58,6 +58,6 @@ fn a_job_stops_when_the_card_hides_what_it_reads() {
     fixture.federation.engines[0].set_cards(card("X = { hidden = true }"));
     let sent = fixture.federation.reconsider(0);
     assert_eq!(refusal_code_of(&only_answer(&sent)), RefusalCode::NotApproved);
-    fixture.federation.engines[0].set_cards(card(SHOWN));
+    fixture.federation.engines[0].set_cards(card(SHOWN_COLUMNS));
     assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
 }

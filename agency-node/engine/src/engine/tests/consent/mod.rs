@@ -18,7 +18,7 @@ use crate::audit::Event;
 use crate::budget_ledger::BudgetLedger;
 use crate::consent::{Approval, Consent, Decision};
 use crate::engine::{Engine, Now, StateChange};
-use crate::fixtures::queries::{SHOWN, card, replace_with_query};
+use crate::fixtures::queries::{SHOWN_COLUMNS, card, replace_with_query};
 use crate::fixtures::{Federation, JOB};
 use crate::policy::{Approval as Rules, Hours, Policy, RosterTrust};
 
