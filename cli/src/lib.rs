@@ -26,7 +26,7 @@ const NAME: &str = "tributary";
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
     match parse(&arguments).unwrap_or_else(|error| error.exit()) {
         Invocation::Command(program, matches) => {
-            tributary_process::hints::set_spelling(respell_commands);
+            tributary_process::hints::set_command_rewriter(respell_commands);
             program.run(&matches)
         }
         Invocation::Completions(shell) => {

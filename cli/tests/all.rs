@@ -3,11 +3,11 @@
 
 mod calibration;
 mod command_line;
+mod disclosures;
 mod folder;
+mod forecasts;
 mod logs;
-mod marks;
 mod privacy_cli;
-mod promises;
 mod query;
 mod query_files;
 mod states;

@@ -111,7 +111,8 @@ fn check_budget(replayed: &Replay) {
     let (spec, plan) = (replayed.job.spec(), replayed.job.plan());
     let unit = ProtectedUnit::from_job(spec, plan.main().version).unwrap_or_default();
     let cost = JobCost::from_privacy(plan.privacy.as_ref().unwrap(), unit, 0).unwrap();
-    let budget_limit = |epsilon| BudgetLimit::new(epsilon, spec.privacy.delta).unwrap().for_unit(unit);
+    let budget_limit =
+        |epsilon| BudgetLimit::new(epsilon, spec.privacy.delta).unwrap().for_unit(unit);
     assert!(budget_limit(BUDGET).fits_job(&cost) && !budget_limit(BUDGET / 4.0).fits_job(&cost));
 }
 

@@ -89,9 +89,13 @@ fn infeasible_cells_are_reported_before_training() {
     program.args(["sweep", "--seeds", "2", "--trainer", "reference", "--progress", "json"]);
     let output = program.arg("--out").arg(&out).arg(&file).output().unwrap();
     let reported = String::from_utf8_lossy(&output.stderr);
-    let warning_line = reported.lines().position(|line| line.contains("min-survivors-9-2 is left out"));
+    let warning_line =
+        reported.lines().position(|line| line.contains("min-survivors-9-2 is left out"));
     let first_result_line = reported.lines().position(|line| line.contains("\"event\":\"cell\""));
-    assert!(output.status.success() && warning_line.is_some() && warning_line < first_result_line, "{reported}");
+    assert!(
+        output.status.success() && warning_line.is_some() && warning_line < first_result_line,
+        "{reported}"
+    );
     assert_eq!(runs(&out).len(), 2);
     let table = std::fs::read_to_string(out.join("results.md")).unwrap();
     assert!(table.contains("Left out: toy-record-secure-aggregation"), "{table}");

@@ -12,7 +12,7 @@ use safetensors::Dtype;
 use safetensors::tensor::TensorView;
 use serde_json::{Value, json};
 use tributary_data::language::byte_pairs::train_tokenizer;
-use tributary_federation::trainers::program_is_built;
+use tributary_federation::trainers::trainer_is_built;
 
 /// The embedding dimension of the base model.
 const WIDTH: usize = 24;
@@ -84,7 +84,7 @@ fn output_text(output: &Output) -> String {
 
 #[test]
 fn local_base_model_is_fine_tuned_and_generates_text() {
-    if !program_is_built() {
+    if !trainer_is_built() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -201,7 +201,7 @@ fn conversations_are_drafted_checked_and_tuned() {
     ] {
         assert!(plan.contains(words), "{words}: {plan}");
     }
-    if !program_is_built() {
+    if !trainer_is_built() {
         return;
     }
     run_and_capture(folder, &[&new_arguments[..], &["none"]].concat());
@@ -244,7 +244,7 @@ fn folder_of_documents_is_read_as_a_text_dataset() {
 /// transmitted.
 #[test]
 fn head_trains_on_frozen_pretrained_weights() {
-    if !program_is_built() {
+    if !trainer_is_built() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();

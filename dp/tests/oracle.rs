@@ -174,7 +174,10 @@ fn loss(mechanism: &str, p: &Value) -> Option<(LossMechanism, u32)> {
 /// The table's mechanisms that this accountant does not support, each with the reason. All other rows must be checked.
 const NOT_OFFERED: [(&str, &str); 3] = [
     ("sample_wor_gaussian", "no release has a sample of a fixed size"),
-    ("truncated_poisson_gaussian", "the batch size limit bounds memory and is not part of sampling"),
+    (
+        "truncated_poisson_gaussian",
+        "the batch size limit bounds memory and is not part of sampling",
+    ),
     ("skellam", "no release has Skellam noise"),
 ];
 

@@ -267,7 +267,9 @@ fn pending_approval_is_counted_and_runs_the_on_request_hook_once() {
     let hash = federation.nodes[0].wait_for_request();
     let waiting = |n: u32| {
         let line = format!("tributary_node_requests_waiting {n}\n");
-        poll_until(node_metrics, "/metrics", "the number of pending requests", |(_, text)| text.contains(&line));
+        poll_until(node_metrics, "/metrics", "the number of pending requests", |(_, text)| {
+            text.contains(&line)
+        });
     };
     waiting(1);
     let status = federation.nodes[0].call(&["status"]).ok();

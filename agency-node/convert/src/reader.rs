@@ -126,14 +126,7 @@ impl Reader {
         let output = BufReader::new(child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
         let path_and_format = (options.file.clone(), input.format.description());
         let has_catalog = input.catalog.is_some();
-        Ok(Self {
-            child,
-            output,
-            errors,
-            line: String::new(),
-            path_and_format,
-            has_catalog,
-        })
+        Ok(Self { child, output, errors, line: String::new(), path_and_format, has_catalog })
     }
 
     /// The raw values of the next rows, column by column; `None` after the last.

@@ -256,7 +256,8 @@ fn dataset_source(
     let (path, records) = (PathBuf::from(&row.path), row.records());
     let format_watch = Arc::new(FormatWatch::new(&row.name));
     let row_count_watch = Arc::new(row_count_watch);
-    let compute_sums = query_sum_computer(records.clone(), row_count_watch.clone(), format_watch.clone());
+    let compute_sums =
+        query_sum_computer(records.clone(), row_count_watch.clone(), format_watch.clone());
     let read_analysis = analysis_reader(records.clone(), row_count_watch, format_watch.clone());
     let load = Box::new(move |spec: &_| {
         let records = records.as_ref().map_err(Clone::clone)?;

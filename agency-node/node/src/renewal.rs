@@ -42,12 +42,8 @@ impl CertificateRenewal {
         in_use: &NodeCredentials,
     ) -> Option<Self> {
         let connection_serial = in_use.certificate().map(|c| c.serial).unwrap_or_default();
-        let check = RenewalCheck {
-            channel,
-            dir: dir.clone(),
-            config: config.clone(),
-            connection_serial,
-        };
+        let check =
+            RenewalCheck { channel, dir: dir.clone(), config: config.clone(), connection_serial };
         // Check before the session opens, so that a node whose sessions are refused still renews its certificate.
         let mut backoff = check.backoff();
         let NextAction::Wait(wait) = check.check_once(&mut backoff).await else { return None };

@@ -42,7 +42,9 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
         // The parent of the base model directory is the data directory, which holds the node's keys. It must not lie
         // within a library folder that the sandbox leaves readable.
         let data_dir = assets.and_then(Path::parent).and_then(|folder| folder.canonicalize().ok());
-        if let Some(folder) = libraries.iter().find(|library| data_dir.iter().any(|dir| dir.starts_with(library))) {
+        if let Some(folder) =
+            libraries.iter().find(|library| data_dir.iter().any(|dir| dir.starts_with(library)))
+        {
             return Err(format!(
                 "the data directory is in {}, which a trainer on a GPU must read: move it elsewhere",
                 folder.display()

@@ -35,7 +35,8 @@ pub(crate) fn load(
     parameters: &mut Parameters,
     load: impl FnOnce(&mut Parameters) -> Result<(), PerSampleError>,
 ) -> Result<(), PerSampleError> {
-    let names_and_shapes: Vec<_> = parameters.all().map(|(_, name, value)| (name, value.size())).collect();
+    let names_and_shapes: Vec<_> =
+        parameters.all().map(|(_, name, value)| (name, value.size())).collect();
     let device_and_precision = (parameters.device(), parameters.matmul_kind());
     let name = format!("{hash} {names_and_shapes:?} {device_and_precision:?}");
     let tensors = tensors(name, || {

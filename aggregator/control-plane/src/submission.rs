@@ -16,7 +16,7 @@ use crate::audit::{Actor, AuditEvent};
 use crate::error::{OperationError, invalid};
 use crate::jobs::job_names::find_by_id;
 use crate::jobs::resource_estimate::ResourceEstimate;
-use crate::jobs::{older_software, open_settings};
+use crate::jobs::{older_software, omitted_settings};
 use crate::models::predecessor;
 use crate::planning::forecast::{self, Allowance, Spending};
 use crate::view::View;
@@ -118,7 +118,7 @@ pub async fn preview(
         default_notes.extend(older_software::limit_evaluations(&mut resolved_spec, &versions));
         let offered = view.offered_datasets().await?.into_iter();
         let offered = offered.map(|offer| (offer.agency, offer.dataset, offer.records));
-        default_notes.extend(open_settings::choose_defaults(&mut resolved_spec, offered));
+        default_notes.extend(omitted_settings::choose_defaults(&mut resolved_spec, offered));
     }
     older_software::limit_attempts(&mut resolved_spec, &versions);
     let spec = &resolved_spec;

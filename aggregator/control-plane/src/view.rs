@@ -169,7 +169,8 @@ impl View {
 
     /// Loads the datasets hidden from the viewer.
     pub(crate) async fn hidden_datasets(&self) -> Result<HiddenDatasets, StoreError> {
-        let (visibility, mut hidden) = (self.project_visibility().await?, HiddenDatasets::default());
+        let (visibility, mut hidden) =
+            (self.project_visibility().await?, HiddenDatasets::default());
         for stored in visibility.projects.iter().filter(|stored| stored.closed_at.is_none()) {
             let project = Project::from_stored(stored)?;
             if visibility.sees(&stored.name) {

@@ -3,9 +3,9 @@
 mod approval;
 mod attempts;
 mod common;
+mod continuation;
 mod coordinator;
 mod exclusion;
-mod going_on;
 mod hold;
 mod keying;
 mod memory;

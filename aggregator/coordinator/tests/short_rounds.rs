@@ -21,7 +21,11 @@ fn a_short_round_takes_six_round_trips_and_one_durable_write() {
     assert_eq!(cost(Federation::new()), (6, 1));
     let mut limited_uploads = Federation::new();
     limited_uploads.set_uploads(2);
-    assert_eq!(cost(limited_uploads), (8, 1), "five uploads in batches of two need two more round trips");
+    assert_eq!(
+        cost(limited_uploads),
+        (8, 1),
+        "five uploads in batches of two need two more round trips"
+    );
 }
 
 #[test]

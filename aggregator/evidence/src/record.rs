@@ -249,10 +249,7 @@ impl JobLogReader {
             }
             KIND_END => job_log.end = Some(parse_body(entry)?),
             unknown_kind => {
-                return Err(format!(
-                    "line {}: unknown kind {unknown_kind:?}",
-                    entry.sequence + 1
-                ));
+                return Err(format!("line {}: unknown kind {unknown_kind:?}", entry.sequence + 1));
             }
         }
         Ok(())

@@ -14,7 +14,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Unit;
-use tributary_daemon::metrics::{MetricSet, bytes_gauge_value, duration_histogram};
+use tributary_daemon::metrics::{MetricSet, duration_histogram, gauge_value};
 use tributary_daemon::monitoring::MonitoringSource;
 use tributary_daemon::notifications::FollowMetrics;
 use tributary_wire::reasons::PauseReason;
@@ -166,7 +166,8 @@ impl Metrics {
     /// Returns the error that currently prevents writes, if any.
     fn write_problem(&self) -> Option<String> {
         let problems = [&self.disk_problem, &self.object_store_problem].into_iter();
-        problems.filter_map(|problem| problem.lock().unwrap_or_else(PoisonError::into_inner).clone())
+        problems
+            .filter_map(|problem| problem.lock().unwrap_or_else(PoisonError::into_inner).clone())
             .next()
     }
 
@@ -295,8 +296,8 @@ impl MonitoringSource for Metrics {
     fn metrics(&self) -> String {
         self.writable.set(self.write_problem().is_none().into());
         self.ready.set(MonitoringSource::ready(self).is_ok().into());
-        self.resident.set(bytes_gauge_value(tributary_process::resident_bytes()));
-        self.peak_resident.set(bytes_gauge_value(tributary_process::peak_resident_bytes()));
+        self.resident.set(gauge_value(tributary_process::resident_bytes()));
+        self.peak_resident.set(gauge_value(tributary_process::peak_resident_bytes()));
         self.set.encode_text()
     }
 

@@ -80,7 +80,8 @@ pub(crate) fn compile_text_range(
     };
     columns.use_as_text(name, &column)?;
     let select_values = |wanted: bool| {
-        let selected = values.iter().zip(&in_range).filter(move |(_, matches)| **matches == Some(wanted));
+        let selected =
+            values.iter().zip(&in_range).filter(move |(_, matches)| **matches == Some(wanted));
         Filter::In {
             column: column.clone(),
             values: selected.map(|(value, _)| value.clone()).collect(),

@@ -20,7 +20,7 @@ pub use descriptive::table1::Table1Args;
 pub use options::{Epsilon, Options, OutputFormat};
 pub use outcome::{Figure, Forecast, Outcome, Report};
 pub use output::AnalysisOutput;
-pub use question::{AnalysisQuestion, unknown_column};
+pub use question::{AnalysisQuery, unknown_column};
 pub use regression::RegressArgs;
 pub use request::{ColumnInfo, ColumnKind, Request, Schema};
 pub use synthetic::SynthesizeArgs;

@@ -9,7 +9,7 @@ use tributary_job::query::QuerySpec;
 use tributary_render::{Section, format_sections};
 use tributary_sql::{Cost, DELTA, show};
 
-use crate::{AnalysisQuestion, Forecast, OutputFormat, Report, Schema};
+use crate::{AnalysisQuery, Forecast, OutputFormat, Report, Schema};
 
 /// A report with the metadata of its run.
 #[derive(Debug, Clone)]
@@ -44,7 +44,7 @@ impl AnalysisOutput {
     /// # Errors
     /// Returns any error of the request's forecast or of the privacy accountant.
     pub fn from_plan(
-        analysis_request: &AnalysisQuestion<'_>,
+        analysis_request: &AnalysisQuery<'_>,
         schema: &Schema,
         query: &QuerySpec,
         plan: Option<&Plan>,

@@ -14,7 +14,7 @@ const MAX_LISTED_NUMBERS: usize = 100;
 const UNCALIBRATED_NOISE: f64 = 20.0;
 
 /// An analysis request with the shared options, validated as far as possible without the dataset.
-pub struct AnalysisQuestion<'a> {
+pub struct AnalysisQuery<'a> {
     /// The command's own options.
     pub request: &'a dyn Request,
     /// The shared options.
@@ -23,7 +23,7 @@ pub struct AnalysisQuestion<'a> {
     named_columns: Option<Vec<String>>,
 }
 
-impl<'a> AnalysisQuestion<'a> {
+impl<'a> AnalysisQuery<'a> {
     /// Parses the request's formula and the condition.
     ///
     /// # Errors

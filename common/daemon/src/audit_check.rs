@@ -57,7 +57,10 @@ impl AuditLogCheck {
         let lines =
             exported.as_deref().or(local_lines).context("give --data-dir, or a file and --key")?;
         let (head, remark) = check(lines, &key, saved_head.as_ref())?;
-        println!("{log_name} is valid: {} entries, head {}:{}", head.length, head.length, head.hash);
+        println!(
+            "{log_name} is valid: {} entries, head {}:{}",
+            head.length, head.length, head.hash
+        );
         print!("{remark}");
         if let (Some(exported), Some(local_lines)) = (&exported, local_lines) {
             ensure!(

@@ -60,6 +60,6 @@ pub fn duration_histogram() -> Histogram {
 }
 
 /// Converts a byte count to a gauge value. An unknown count becomes 0.
-pub fn bytes_gauge_value(bytes: Option<u64>) -> i64 {
+pub fn gauge_value(bytes: Option<u64>) -> i64 {
     i64::try_from(bytes.unwrap_or(0)).unwrap_or(i64::MAX)
 }

@@ -61,7 +61,8 @@ fn has_trusted_owner(user: u32, group: u32) -> bool {
     let (Some(effective_uid), Some(effective_gid)) = (users.get(1), groups.get(1)) else {
         return false;
     };
-    let is_trusted_group = group == 0 || group == *effective_gid || ids_in_line("Groups:").contains(&group);
+    let is_trusted_group =
+        group == 0 || group == *effective_gid || ids_in_line("Groups:").contains(&group);
     (user == 0 || user == *effective_uid) && is_trusted_group
 }
 

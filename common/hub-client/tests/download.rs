@@ -15,7 +15,8 @@ fn hub(files: &[(&str, &str)]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     let model_info = format!(r#"{{"sha": "{COMMIT}", "cardData": {{"license": "mit"}}}}"#);
-    let mut bodies_by_path = HashMap::from([("/api/models/a/b/revision/main".to_owned(), model_info)]);
+    let mut bodies_by_path =
+        HashMap::from([("/api/models/a/b/revision/main".to_owned(), model_info)]);
     let path = |name: &&str| format!("/a/b/resolve/{COMMIT}/{name}");
     bodies_by_path.extend(files.iter().map(|(name, text)| (path(name), (*text).to_owned())));
     std::thread::spawn(move || {
@@ -116,8 +117,12 @@ fn file_with_wrong_hash_or_length_is_not_kept() {
     let client = Client::new(hub(&[("w", "abc")]), None).unwrap();
     let sha256_of_abc = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     let to = store.path().join("w");
-    let fetch = |name, length_and_hash| client.fetch(("a/b", COMMIT, name), &to, length_and_hash, &mut |_| ());
-    for (length_and_hash, expected_text) in [((3, "00"), "was expected"), ((2, sha256_of_abc), "longer")] {
+    let fetch = |name, length_and_hash| {
+        client.fetch(("a/b", COMMIT, name), &to, length_and_hash, &mut |_| ())
+    };
+    for (length_and_hash, expected_text) in
+        [((3, "00"), "was expected"), ((2, sha256_of_abc), "longer")]
+    {
         let error = fetch("w", Some(length_and_hash)).unwrap_err().to_string();
         assert!(error.contains(expected_text), "{error}");
         assert_eq!(std::fs::read_dir(store.path()).unwrap().count(), 0);

@@ -116,7 +116,10 @@ impl Federation {
         let node = Node::new(agency, &program, &self.root.join("nodes"), &self.logs);
         let token = self.aggregator.create_token(agency)?;
         // The agency's name determines which cluster member its node tries first.
-        let urls = self.cluster.as_ref().map(|cluster| cluster.urls(agency.bytes().map(usize::from).sum()));
+        let urls = self
+            .cluster
+            .as_ref()
+            .map(|cluster| cluster.urls(agency.bytes().map(usize::from).sum()));
         node.enrol(&urls.unwrap_or_else(|| self.aggregator.url()), &token)
             .and_then(|()| set_up(&node))
             .with_context(|| format!("the node of {agency} could not be set up"))?;

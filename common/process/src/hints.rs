@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 static SPELLING: OnceLock<fn(&str) -> String> = OnceLock::new();
 
 /// Registers the function that [`spell`] applies from now on. Only the first call has an effect.
-pub fn set_spelling(respell: fn(&str) -> String) {
+pub fn set_command_rewriter(respell: fn(&str) -> String) {
     let _ = SPELLING.set(respell);
 }
 

@@ -72,7 +72,8 @@ impl ProxyAddress {
             "" => default_port,
             port => port.parse().map_err(|_| invalid("its port is not between 1 and 65535"))?,
         };
-        let credentials = user_info.map(|user_info| Zeroizing::new(percent_decode_str(user_info).collect()));
+        let credentials =
+            user_info.map(|user_info| Zeroizing::new(percent_decode_str(user_info).collect()));
         let host = host.trim_matches(['[', ']']).to_owned();
         Ok(Self { source, uses_tls, host, port, credentials })
     }

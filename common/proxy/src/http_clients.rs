@@ -135,7 +135,8 @@ mod tests {
     #[test]
     fn proxy_receives_the_credentials_and_an_unsupported_proxy_is_not_bypassed() {
         let [proxy, server] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [proxy_address, target] = [&proxy, &server].map(|listener| listener.local_addr().unwrap());
+        let [proxy_address, target] =
+            [&proxy, &server].map(|listener| listener.local_addr().unwrap());
         let proxy_thread = std::thread::spawn(move || {
             let (mut stream, _) = proxy.accept().unwrap();
             let lines = BufReader::new(&stream).lines().map(Result::unwrap);

@@ -159,7 +159,8 @@ impl fmt::Display for Section {
         for part in &self.parts {
             match part {
                 Part::Facts(facts) => {
-                    let row = |(label, text): &(String, Text)| vec![label.clone(), text.to_string()];
+                    let row =
+                        |(label, text): &(String, Text)| vec![label.clone(), text.to_string()];
                     let rows: Vec<Vec<String>> = facts.iter().map(row).collect();
                     align_columns(&rows, |_| false)
                         .iter()

@@ -69,7 +69,8 @@ mod tests {
         assert_eq!(spent_chart(&[], 2.0).html("a") + &held_out_chart(&[], "AUC").html("a"), "");
         let html = spent_chart(&[0.4], 2.0).html("a");
         assert!(html.contains("spent: 0.400") && html.contains("2.000 reserved"), "{html}");
-        let evaluation = MetricPoint { round: 3, value: 0.7, low: 0.68, high: 0.75, released: false };
+        let evaluation =
+            MetricPoint { round: 3, value: 0.7, low: 0.68, high: 0.75, released: false };
         let html = held_out_chart(&[evaluation], "<AUC>").html("a");
         assert!(
             html.contains("after round 3: 0.700, 95 % interval 0.680 to 0.750</title>"),

@@ -68,7 +68,11 @@ impl Text {
                 style = if style == toggled_style { SpanStyle::Plain } else { toggled_style };
                 spans.push((style, String::new()));
             } else if let Some((_, text)) = spans.last_mut() {
-                text.push(if character == '\\' { characters.next().unwrap_or(character) } else { character });
+                text.push(if character == '\\' {
+                    characters.next().unwrap_or(character)
+                } else {
+                    character
+                });
             }
         }
         let unescape = |text: String| text.replace("&lt;", "<").replace("&amp;", "&");

@@ -154,7 +154,8 @@ fn add_typo_suggestion(message: &str) -> String {
     if message.starts_with(EXPECTED_ARRAY_MESSAGE) {
         return "this section can be repeated, so its name needs two pairs of brackets, like [[this]]".into();
     }
-    let error_kind = ["unknown field", "unknown variant"].into_iter().find(|w| message.starts_with(w));
+    let error_kind =
+        ["unknown field", "unknown variant"].into_iter().find(|w| message.starts_with(w));
     let mut quoted = message.split('`').skip(1).step_by(2);
     let suggestion = error_kind.zip(quoted.next()).and_then(|(error_kind, word)| {
         let suggestion = nearest(word, quoted)?;

@@ -106,11 +106,17 @@ impl<'a> SchemaChecker<'a> {
     }
 
     /// Checks a section whose fields depend on a tag, as the fields of `[model]` depend on `family`.
-    fn check_tagged(&mut self, path: &str, variants: &[TaggedVariant<'a>], table: &mut toml::Table) {
+    fn check_tagged(
+        &mut self,
+        path: &str,
+        variants: &[TaggedVariant<'a>],
+        table: &mut toml::Table,
+    ) {
         let Some(tag) = variants.first().map(|variant| variant.tag) else { return };
         if !table.contains_key(tag) {
-            let known =
-                |key: &str| variants.iter().any(|variant| field_names(variant.schema).any(|s| s == key));
+            let known = |key: &str| {
+                variants.iter().any(|variant| field_names(variant.schema).any(|s| s == key))
+            };
             let typo = table.keys().find(|key| !known(key) && nearest(key, [tag]).is_some());
             if let Some(typo) = typo.cloned() {
                 self.report(
@@ -132,7 +138,8 @@ impl<'a> SchemaChecker<'a> {
         };
         self.check_choice(&field, &allowed_values, tag_value);
         let tag_value = table.get(tag).and_then(toml::Value::as_str);
-        let variant = tag_value.and_then(|tag_value| variants.iter().find(|variant| variant.value == tag_value));
+        let variant = tag_value
+            .and_then(|tag_value| variants.iter().find(|variant| variant.value == tag_value));
         if let Some(schema) = variant.map(|variant| variant.schema) {
             self.check_table(path, schema, table);
         }

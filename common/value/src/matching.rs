@@ -85,7 +85,8 @@ impl ValueIndex {
             unique_boolean_index(wanted, |_| true)
                 .or_else(|| unique_boolean_index(wanted, is_yes_or_no))
         };
-        let has_two_boolean_words = || listed.exact.keys().filter(|text| is_yes_or_no(text)).count() == 2;
+        let has_two_boolean_words =
+            || listed.exact.keys().filter(|text| is_yes_or_no(text)).count() == 2;
         // A single true value counts as boolean. A single false value does not, because `f` often means female.
         listed.booleans = match (listed.exact.len(), boolean_index(false), boolean_index(true)) {
             (2, no @ Some(_), yes @ Some(_)) | (1, no @ None, yes) => (no, yes),

@@ -128,7 +128,8 @@ impl<'a> AmountParser<'a> {
             || CURRENCIES.iter().find_map(|name| text.strip_prefix(name).filter(is_word_end));
         let strip_trailing_code =
             || CURRENCIES.iter().find_map(|name| text.strip_suffix(name).filter(is_word_start));
-        let found = text.strip_prefix(is_currency_symbol).or_else(|| text.strip_suffix(is_currency_symbol));
+        let found =
+            text.strip_prefix(is_currency_symbol).or_else(|| text.strip_suffix(is_currency_symbol));
         self.take(found.or_else(strip_leading_code).or_else(strip_trailing_code))
     }
 }

@@ -44,7 +44,7 @@ fn with_auxiliary(job: &JobPrivacy, kind: &str, noise_multiplier: f64, count: u3
 }
 
 #[test]
-fn documented_example() {
+fn example_job_has_expected_epsilons() {
     let job = example(20, 17, 2);
     let epsilon_against = |adversary| job.guarantee(adversary).unwrap().epsilon.epsilon;
     for (adversary, expected, tolerance) in [

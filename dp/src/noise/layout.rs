@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn total_variation_is_as_small_as_promised() {
+    fn total_variation_is_negligible_for_a_large_job() {
         assert_eq!(ULP_128, 2.0_f64.powi(-128));
         for sigma in [0.5, 1.0, 1024.0, 1025.0, 8000.0, 1e5, 2.0_f64.powi(28)] {
             let layout = Layout::new(sigma).unwrap();

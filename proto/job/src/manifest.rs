@@ -132,8 +132,10 @@ impl Manifest {
         // Reject features that this manifest version does not support. Snapshot tests pin the message's wording.
         for (min_version, feature) in features(&self.spec) {
             if self.version()? < min_version {
-                let text =
-                    format!("version {} of the manifest knows no {}", self.version, feature.name);
+                let text = format!(
+                    "version {} of the manifest does not support {}",
+                    self.version, feature.name
+                );
                 return Err(SpecError::new(feature.field, text).into());
             }
         }

@@ -116,7 +116,10 @@ impl ModelDescription {
     pub fn from_metadata(metadata: &BTreeMap<String, String>) -> Result<Self, DescriptionError> {
         let text = |key| metadata.get(key).ok_or_else(|| DescriptionError::new(key, "missing"));
         if text(KEY_FORMAT)? != FORMAT {
-            return Err(DescriptionError::new(KEY_FORMAT, format!("this software reads only {FORMAT}")));
+            return Err(DescriptionError::new(
+                KEY_FORMAT,
+                format!("this software reads only {FORMAT}"),
+            ));
         }
         let data =
             json::parse_data(text(KEY_DATA)?).map_err(|e| DescriptionError::new(KEY_DATA, e))?;
@@ -164,7 +167,12 @@ fn parse<T: serde::de::DeserializeOwned>(
 }
 
 fn parse_floats(value: &Value, field: &str) -> Result<Vec<f32>, DescriptionError> {
-    let error = || DescriptionError::new(KEY_NORMALISATION, format!("{field}: must be a list of finite numbers"));
+    let error = || {
+        DescriptionError::new(
+            KEY_NORMALISATION,
+            format!("{field}: must be a list of finite numbers"),
+        )
+    };
     let list = value.get(field).and_then(Value::as_array).ok_or_else(error)?;
     list.iter()
         .map(|v| v.as_f64().map(|v| v as f32).filter(|v| v.is_finite()).ok_or_else(error))

@@ -239,7 +239,10 @@ fn shamir_source_has_no_lookup_table() {
     let code = source.split("#[cfg(test)]").next().unwrap();
     let tables = ["static ", "; 256] =", "; 255] =", "LOG", "EXP", "TABLE"];
     for table in tables {
-        assert!(!code.contains(table), "shamir.rs contains {table:?}, which suggests a lookup table");
+        assert!(
+            !code.contains(table),
+            "shamir.rs contains {table:?}, which suggests a lookup table"
+        );
     }
     // The only array of 256 entries detects repeated slots (the shares' x-coordinates), which are public.
     assert_eq!(code.matches("256]").count(), 1);

@@ -319,8 +319,9 @@ fn honest_messages_prove_nothing() {
             }
         }
         for holder_count in [4, 5] {
-            let shares =
-                (0..holder_count).map(|node| tap.frame_from_node(node, Kind::UnmaskShares)).collect();
+            let shares = (0..holder_count)
+                .map(|node| tap.frame_from_node(node, Kind::UnmaskShares))
+                .collect();
             let evidence = Evidence::BadDealing { commit: commit.clone(), shares };
             assert_inconclusive(&cluster, &evidence, no_violation);
         }

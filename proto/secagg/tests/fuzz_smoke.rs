@@ -67,10 +67,12 @@ fn mutated(rng: &mut ChaCha20Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
             }
             5 if bytes.len() >= 4 => {
                 // Write a false count or length at a random position.
-                let false_length = [0xffff_ffff, 0x8000, 0xffff, 0x7fff_ffff, 0, 5][random_below(rng, 6)];
+                let false_length =
+                    [0xffff_ffff, 0x8000, 0xffff, 0x7fff_ffff, 0, 5][random_below(rng, 6)];
                 let width = [2, 4][random_below(rng, 2)];
                 let place = place.min(bytes.len() - width);
-                bytes[place..place + width].copy_from_slice(&u32::to_le_bytes(false_length)[..width]);
+                bytes[place..place + width]
+                    .copy_from_slice(&u32::to_le_bytes(false_length)[..width]);
             }
             // Byte 2 is the message kind, and all kinds are below 0x50.
             6 if bytes.len() > 2 => bytes[2] = rng.next_u32() as u8 % 0x50,
@@ -83,11 +85,14 @@ fn mutated(rng: &mut ChaCha20Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
 
 fn fuzz_duration() -> Duration {
     let configured = std::env::var("TRIBUTARY_FUZZ_SECONDS").ok();
-    Duration::from_secs(configured.map_or(1, |seconds| seconds.parse().expect("TRIBUTARY_FUZZ_SECONDS must be a whole number")))
+    Duration::from_secs(configured.map_or(1, |seconds| {
+        seconds.parse().expect("TRIBUTARY_FUZZ_SECONDS must be a whole number")
+    }))
 }
 
 fn run_fuzz_target(name: &str) {
-    let (_, target) = TARGETS.into_iter().find(|(known, _)| *known == name).expect("unknown fuzz target");
+    let (_, target) =
+        TARGETS.into_iter().find(|(known, _)| *known == name).expect("unknown fuzz target");
     let corpus = corpus(name);
     for input in &corpus {
         target(input);
@@ -173,7 +178,11 @@ fn false_lengths_cause_no_large_allocation() {
                 let end = (place + width).min(corrupted.len());
                 corrupted[place..end].fill(0xff);
                 let cost = allocated_bytes(|| decode(&corrupted));
-                assert!(cost <= 8 * corrupted.len() + 4096, "{cost} bytes for a frame of {}", corrupted.len());
+                assert!(
+                    cost <= 8 * corrupted.len() + 4096,
+                    "{cost} bytes for a frame of {}",
+                    corrupted.len()
+                );
                 tried += 1;
             }
         }

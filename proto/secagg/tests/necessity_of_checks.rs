@@ -242,7 +242,10 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
         &escrow_key_shares,
         &masked,
     );
-    assert_eq!(recovered, vectors[0], "the victim's vector is recovered although every node is honest");
+    assert_eq!(
+        recovered, vectors[0],
+        "the victim's vector is recovered although every node is honest"
+    );
 
     // `Roster::new` rejects these thresholds. With valid thresholds, neither pair of nodes is a quorum.
     let members = cluster.roster.members.clone();

@@ -234,7 +234,11 @@ fn commit_after_a_restored_backup_is_fresh_and_detected() {
     for (one, other) in first.entries.iter().zip(&second.entries) {
         assert_eq!(one.parcel.edge_tag, other.parcel.edge_tag);
         assert_ne!(one.sealed_edge, other.sealed_edge);
-        assert_ne!(one.parcel.sealed_shares[..12], other.parcel.sealed_shares[..12], "the nonces must differ");
+        assert_ne!(
+            one.parcel.sealed_shares[..12],
+            other.parcel.sealed_shares[..12],
+            "the nonces must differ"
+        );
         assert_ne!(one.parcel.self_share_hash, other.parcel.self_share_hash);
     }
     assert_ne!(first.self_commitment, second.self_commitment);

@@ -130,10 +130,15 @@ pub async fn enrol_with_own_certificate(
     options: &ClientOptions,
 ) -> Result<Enrolment, EnrolError> {
     token.check_expiry(SystemTime::now())?;
-    let (ca_fingerprint, OwnCertificate { chain_pem, key_pem }) = (token.ca_fingerprint(), own_certificate);
-    let channel =
-        connect_for_enrolment_with_certificate(endpoint, ca_fingerprint, (&chain_pem, &key_pem), options)
-            .await?;
+    let (ca_fingerprint, OwnCertificate { chain_pem, key_pem }) =
+        (token.ca_fingerprint(), own_certificate);
+    let channel = connect_for_enrolment_with_certificate(
+        endpoint,
+        ca_fingerprint,
+        (&chain_pem, &key_pem),
+        options,
+    )
+    .await?;
     let reply =
         request_enrolment(channel, token, None, Some(signing_key), software_version).await?;
     Ok(Enrolment {

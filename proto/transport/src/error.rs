@@ -196,7 +196,9 @@ impl TransportError {
         let endpoint = endpoint.to_owned();
         let tls_error = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
         match tls_error {
-            Some(rustls::Error::InvalidCertificate(fault)) => Self::from_certificate(endpoint_str, fault),
+            Some(rustls::Error::InvalidCertificate(fault)) => {
+                Self::from_certificate(endpoint_str, fault)
+            }
             Some(rustls::Error::AlertReceived(alert)) => {
                 Self::from_alert(endpoint_str, *alert, own_not_after)
             }

@@ -130,7 +130,7 @@ async fn a_member_has_a_bounded_number_of_connections() {
 }
 
 #[tokio::test]
-async fn a_revoked_person_is_cut_off_and_others_are_not() {
+async fn revoked_user_certificate_is_rejected_but_a_new_one_is_accepted() {
     let server = TestServer::start().await;
     let ada = credentials(&server, "auditor/ada");
     let options = ClientOptions::default();

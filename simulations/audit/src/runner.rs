@@ -295,10 +295,12 @@ impl Runner<'_> {
             }
             let seed = |world| self.seed(stream, world, round);
             let (seed_without_canary, seed_with_canary) = (seed(0), seed(1));
-            let release = setting.release_sum(self.mechanism, &pair.without_canary, seed_without_canary)?;
+            let release =
+                setting.release_sum(self.mechanism, &pair.without_canary, seed_without_canary)?;
             moments.add(&release);
             worlds.without_canary.push(project(&release, &pair.direction));
-            let release = setting.release_sum(self.mechanism, &pair.with_canary, seed_with_canary)?;
+            let release =
+                setting.release_sum(self.mechanism, &pair.with_canary, seed_with_canary)?;
             worlds.with_canary.push(project(&release, &pair.direction));
         }
         Ok(worlds)

@@ -247,10 +247,15 @@ mod tests {
         let sampled = decode_sample(&release, &record_shifts, 1).unwrap();
         assert!(sampled.background == 7 && sampled.canary);
         // These sums imply 6.5 background records, -1 background record, two canaries, and half a canary.
-        for (coordinate, impossible_sum) in [(1, 325.0), (1, -50.0), (NODES + 1, 100.0), (NODES + 1, 25.0)] {
+        for (coordinate, impossible_sum) in
+            [(1, 325.0), (1, -50.0), (NODES + 1, 100.0), (NODES + 1, 25.0)]
+        {
             let mut changed = release;
             changed[coordinate] = impossible_sum;
-            assert!(decode_sample(&changed, &record_shifts, 1).is_none(), "{coordinate} {impossible_sum}");
+            assert!(
+                decode_sample(&changed, &record_shifts, 1).is_none(),
+                "{coordinate} {impossible_sum}"
+            );
         }
     }
 }

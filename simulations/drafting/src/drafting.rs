@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use tributary_federation::error::SimulationError;
-use tributary_federation::tables::own_tables::TableFile;
+use tributary_federation::tables::user_tables::TableFile;
 use tributary_job::draft::{
     Ask, DEFAULT_FAMILY, Decision, Draft, FAMILIES, Kind, Target, Topic, default_delta,
     intervals_from_events,

@@ -28,10 +28,10 @@ use self::plan::Plan;
 use self::split::scenario_text;
 use profile::columns::Columns;
 use tributary_federation::error::{SimulationError, make_folder, write_file};
-use tributary_federation::tables::own_tables::{
+use tributary_federation::tables::text_table::TextTable;
+use tributary_federation::tables::user_tables::{
     NumberColumns, TableFile, TableFormat, with_options,
 };
-use tributary_federation::tables::text_table::TextTable;
 use tributary_scenario_loader::scenario::Scenario;
 
 /// The file beside the job that lists the decisions.

@@ -6,8 +6,8 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_job::draft::{EpsilonTarget, FAMILIES, Kind};
 
 use tributary_federation::error::SimulationError;
-use tributary_federation::tables::own_tables::TableFormat;
 use tributary_federation::tables::text_table::TextTable;
+use tributary_federation::tables::user_tables::TableFormat;
 
 /// The options of `simulate new`.
 #[derive(Debug, Clone, clap::Args)]

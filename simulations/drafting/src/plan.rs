@@ -3,7 +3,7 @@
 
 use toml::Table;
 use tributary_data::source::column_key;
-use tributary_federation::tables::own_tables::{TableFile, TableFormat};
+use tributary_federation::tables::user_tables::{TableFile, TableFormat};
 use tributary_job::draft::{Decision, Topic};
 
 use crate::detect::sentinels::count_of_rows;

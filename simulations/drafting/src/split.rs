@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use tributary_federation::error::SimulationError;
-use tributary_federation::tables::own_tables::TableFormat;
 use tributary_federation::tables::partition::agency_name;
+use tributary_federation::tables::user_tables::TableFormat;
 use tributary_job::draft::{Decision, Topic};
 
 use crate::profile::columns::Column;

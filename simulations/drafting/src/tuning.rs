@@ -3,8 +3,8 @@
 //! The job names columns only, so nothing in it depends on the texts.
 
 use tributary_federation::error::{SimulationError, join_truncated};
-use tributary_federation::tables::own_tables::TableFile;
 use tributary_federation::tables::text_table::TextTable;
+use tributary_federation::tables::user_tables::TableFile;
 use tributary_job::draft::{Decision, Texts, Topic, TuningDraft, default_delta};
 
 use crate::options::Options;

@@ -94,7 +94,7 @@ impl SimulationError {
     }
 
     /// Returns whether evidence failed verification, as opposed to a usage error.
-    pub fn is_refusal(&self) -> bool {
+    pub fn is_verification_failure(&self) -> bool {
         matches!(self, Self::Evidence { .. })
     }
 }

@@ -194,7 +194,7 @@ pub fn make_multithreaded(
 ///
 /// # Panics
 /// If the program is missing and `TRIBUTARY_REQUIRE_TRAINER` is set.
-pub fn program_is_built() -> bool {
+pub fn trainer_is_built() -> bool {
     let problem = match remote::installed_program() {
         Ok(_) => return true,
         Err(problem) => problem,

@@ -42,7 +42,8 @@ pub fn write(
     let mut test_rows = 0;
     for flight in &tables.flights {
         check_cancelled()?;
-        let Some((_, train_writer, rows)) = train.iter_mut().find(|(c, ..)| **c == flight.carrier) else {
+        let Some((_, train_writer, rows)) = train.iter_mut().find(|(c, ..)| **c == flight.carrier)
+        else {
             continue;
         };
         let Some(cells) = joined_row(flight, tables, &congestion) else { continue };

@@ -230,9 +230,7 @@ fn generate_tokens(
         let logits = trainer.next_logits(parameters, rows)?;
         sequence.push(sample_token(&logits, options.temperature, &mut rng));
         if !end_tokens.is_empty()
-            && sequence
-                .get(prompt.len()..)
-                .is_some_and(|generated| generated.ends_with(end_tokens))
+            && sequence.get(prompt.len()..).is_some_and(|generated| generated.ends_with(end_tokens))
         {
             sequence.truncate(sequence.len() - end_tokens.len());
             break;

@@ -66,7 +66,8 @@ pub fn run(
     progress: &dyn Fn(usize),
 ) -> Result<LearnedTokenizer, SimulationError> {
     let is_folder = options.model.is_dir();
-    let path = if is_folder { options.model.join("model.safetensors") } else { options.model.clone() };
+    let path =
+        if is_folder { options.model.join("model.safetensors") } else { options.model.clone() };
     let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
     let (model, parameters) = read_with_description(&path).map_err(|e| refuse(e.to_string()))?;
     let (ModelSpec::Decoder(_), Some(text)) = (&model.model, &model.data.text) else {

@@ -20,7 +20,7 @@ pub fn build(
     replayed: &Replay,
     parent: Option<Lineage>,
 ) -> Result<Lineage, SimulationError> {
-    let contributing_rounds = Lineage::rounds_seen(&replayed.job, &replayed.state);
+    let contributing_rounds = Lineage::contributing_rounds(&replayed.job, &replayed.state);
     let rounds = replayed.job_log.rounds.iter().map(|round| &round.entry);
     let rounds: Vec<_> = rounds.map(|entry| (entry.round, entry.survivors.clone())).collect();
     let sources = sources(run, replayed)?;

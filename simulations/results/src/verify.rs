@@ -291,7 +291,7 @@ impl fmt::Display for Verdict {
             write!(f, "\n\n{}\n\n{}", job.spec().describe_query().join("\n"), result.trim_end())?;
         }
         if let Some(found) = &self.fairness {
-            let title = "Groups of people: fairness metrics, computed again from the sums:";
+            let title = "Groups of people: fairness metrics, recomputed from the sums:";
             write!(f, "\n\n{title}\n{}", found.to_string().trim_end())?;
         }
         if let Some(caveat) = &self.not_checked {

@@ -15,11 +15,11 @@ use tributary_federation::conditions::participation::Participation;
 use tributary_federation::conditions::{Conditions, Fault, Protocol};
 use tributary_federation::error::{SimulationError, read_text};
 use tributary_federation::tables::data::{ASSETS, DataDir};
-use tributary_federation::tables::own_tables::{OwnTables, TableFormat};
 use tributary_federation::tables::partition::{Partition, PartitionSection};
 use tributary_federation::tables::synthetic::Synthetic;
 use tributary_federation::tables::synthetic_income::SyntheticIncome;
 use tributary_federation::tables::synthetic_text::SyntheticText;
+use tributary_federation::tables::user_tables::{TableFormat, UserTables};
 use tributary_job::JobSpec;
 use tributary_job::spec::DataSpec;
 use tributary_process::shell::quoted;
@@ -52,7 +52,7 @@ pub struct Scenario {
 #[derive(Debug, Clone, PartialEq)]
 pub enum DataSource {
     /// A folder of tables.
-    Folder(OwnTables),
+    Folder(UserTables),
     /// One table, which is first partitioned into the results folder.
     Partition(Partition),
     /// Synthetic tables, which are first written to the results folder.
@@ -151,7 +151,7 @@ impl Scenario {
         let sources = [
             file.data.map(|data| {
                 DataSource::Folder(
-                    OwnTables::new(folder.join(data), format).with_dataset(&job.dataset),
+                    UserTables::new(folder.join(data), format).with_dataset(&job.dataset),
                 )
             }),
             file.synthetic.map(DataSource::Synthetic),
@@ -168,7 +168,9 @@ impl Scenario {
         };
         // Partitions go to a new folder, so look for assets beside the source table.
         let assets_beside_table = match &source {
-            DataSource::Partition(partition) => partition.table.parent().map(|dir| dir.join(ASSETS)),
+            DataSource::Partition(partition) => {
+                partition.table.parent().map(|dir| dir.join(ASSETS))
+            }
             _ => None,
         };
         let assets = assets.or(base).or(assets_beside_table);
@@ -537,7 +539,9 @@ mod tests {
         let each = "records = [6000, 4500, 3000, 1500, 600]";
         assert!(TOY.contains(each));
         let scenario = load(&TOY.replace(each, "records = 200")).unwrap();
-        let DataSource::Synthetic(synthetic) = &scenario.source else { panic!("expected synthetic data") };
+        let DataSource::Synthetic(synthetic) = &scenario.source else {
+            panic!("expected synthetic data")
+        };
         assert_eq!(synthetic.records.expand(5), Ok(vec![200; 5]));
     }
 

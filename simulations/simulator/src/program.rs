@@ -35,7 +35,8 @@ pub fn run_matches(matches: &ArgMatches) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tributary_process::eprintln_hint!("error: {}", format_error_chain(error.as_ref()));
-            let refused = error.downcast_ref().is_some_and(SimulationError::is_refusal);
+            let refused =
+                error.downcast_ref().is_some_and(SimulationError::is_verification_failure);
             if refused { ExitCode::from(EXIT_NOT_VERIFIED) } else { ExitCode::FAILURE }
         }
     }

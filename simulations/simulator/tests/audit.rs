@@ -319,7 +319,9 @@ fn audit_bound_is_added_only_to_the_matching_statement() {
     let annotated = annotate_statement(&statement, &subject, &report).unwrap();
     assert_eq!(annotated.about.audit_lower_bound, Some(0.25));
     let refuted = Report { audit_lower_bound: 1e3, ..report.clone() };
-    assert!(annotate_statement(&statement, &subject, &refuted).unwrap_err().is_refusal());
+    assert!(
+        annotate_statement(&statement, &subject, &refuted).unwrap_err().is_verification_failure()
+    );
     let other = Subject::new(&job, &[5; 7], TrainerKind::Reference).unwrap();
     let error = annotate_statement(&statement, &other, &report).unwrap_err();
     assert!(error.to_string().contains("--declared"), "{error}");

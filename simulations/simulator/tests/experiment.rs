@@ -231,7 +231,8 @@ fn prepare_built_in_tables(
     let options = language::Options { data: data.clone(), out, seeds, only: Vec::new(), quick };
     let language_error = language::run(&options, trainer, &|_| ()).unwrap_err().to_string();
     let encoder = dir.path().join("none");
-    let options = inventory::Options { data, encoder, out: inventory_out, seeds, quick, validation };
+    let options =
+        inventory::Options { data, encoder, out: inventory_out, seeds, quick, validation };
     let inventory_error = inventory::run(&options, trainer, &|_| ()).unwrap_err().to_string();
     if language_error.contains("install Python") {
         println!("skipped: {language_error}");

@@ -252,7 +252,7 @@ fn letters(first: usize) -> String {
 #[test]
 fn masked_language_model_learns_in_every_mode() {
     use tributary_job::spec::ModelSpec;
-    if !trainers::program_is_built() {
+    if !trainers::trainer_is_built() {
         return;
     }
     const MASKED_LANGUAGE_JOB: &str = include_str!("../../scenarios/gaps-job.toml");
@@ -270,7 +270,8 @@ fn masked_language_model_learns_in_every_mode() {
         job.privacy.clip_norm = 1.0;
         job
     };
-    let mut local = with_local_steps(shrink(job_in_mode(MASKED_LANGUAGE_JOB, PrivacyMode::None, None, 4)), 0.1);
+    let mut local =
+        with_local_steps(shrink(job_in_mode(MASKED_LANGUAGE_JOB, PrivacyMode::None, None, 4)), 0.1);
     local.training.optimiser = OptimiserKind::Sgd;
     let jobs = [
         shrink(job_in_mode(MASKED_LANGUAGE_JOB, PrivacyMode::Record, None, 12)),
@@ -347,7 +348,7 @@ sampling_rate = 0.3
 /// Costs are standardised, so always predicting the mean has an error of 1.
 #[test]
 fn regression_network_learns_in_every_mode() {
-    if !trainers::program_is_built() {
+    if !trainers::trainer_is_built() {
         return;
     }
     let jobs = [

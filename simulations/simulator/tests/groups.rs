@@ -67,7 +67,7 @@ fn passing_gate_skips_attribution_and_shows_in_report_and_card() {
         "{fairness}"
     );
     let verdict = verify(dir.path(), None).unwrap().to_string();
-    for part in ["7 of 9 certified", "left no gap to explain", "computed again", ": PASS"] {
+    for part in ["7 of 9 certified", "left no gap to explain", "recomputed", ": PASS"] {
         assert!(verdict.contains(part), "{part}: {verdict}");
     }
     assert!(!verdict.contains("waiver"), "{verdict}");

@@ -73,7 +73,7 @@ fn masked_evaluation_matches_a_direct_measurement() {
 }
 
 fn assert_evaluation_matches_direct_measurement(name: &str) {
-    if !trainers::program_is_built() {
+    if !trainers::trainer_is_built() {
         return;
     }
     let (dir, mut scenario) = (tempfile::tempdir().unwrap(), scenario(name));
@@ -129,7 +129,7 @@ fn assert_evaluation_matches_direct_measurement(name: &str) {
 /// Uses speaker-level privacy. No model improves by 8 nats, so the second evaluation ends the job.
 #[test]
 fn a_private_language_job_ends_early_by_its_evaluations() {
-    if !trainers::program_is_built() {
+    if !trainers::trainer_is_built() {
         return;
     }
     let (dir, mut scenario) = (tempfile::tempdir().unwrap(), scenario("babble.toml"));

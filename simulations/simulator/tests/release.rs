@@ -199,7 +199,7 @@ fn evidence_confirms_a_release_and_exposes_a_false_lineage() {
     let (findings, text) = verdict(&dir, Some(&fingerprint), Some(released.results.path()));
     assert!(findings.is_empty(), "{findings:?}");
     // The job does not let its agencies be named.
-    for part in ["computed again", "5 agencies", "41 of 41 rounds", "general research use"] {
+    for part in ["recomputed", "5 agencies", "41 of 41 rounds", "general research use"] {
         assert!(text.contains(part), "{part}: {text}");
     }
 

@@ -12,7 +12,7 @@ use tributary_model_files::export::write_model;
 
 #[test]
 fn tokenizer_is_trained_on_text_generated_by_a_released_model() {
-    if !trainers::program_is_built() {
+    if !trainers::trainer_is_built() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();

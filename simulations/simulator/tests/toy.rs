@@ -108,7 +108,7 @@ fn edit(path: &Path, change: impl FnOnce(String) -> String) {
 
 fn refusal(dir: &Path) -> String {
     let error = verify(dir, None).unwrap_err();
-    assert!(error.is_refusal(), "{error}");
+    assert!(error.is_verification_failure(), "{error}");
     error.to_string()
 }
 
@@ -220,7 +220,7 @@ fn the_summary_has_every_key() {
 }
 
 #[test]
-fn the_model_is_whole_and_everything_verifies() {
+fn exported_model_is_complete_and_verifies() {
     let bytes = std::fs::read(RESULTS.path().join("model.safetensors")).unwrap();
     let tensors = safetensors::SafeTensors::deserialize(&bytes).unwrap();
     assert_eq!(tensors.tensor("layers.0.weight").unwrap().shape(), [8, 7]);
@@ -493,7 +493,10 @@ fn adaptive_clipping_finds_its_norm_and_verifies() {
     let fixed_clip_auc =
         Summary::read(&RESULTS.path().join("summary.json")).unwrap().test_auc.unwrap();
     let adaptive_clip_auc = summary.test_auc.unwrap();
-    assert!(adaptive_clip_auc > fixed_clip_auc - 0.1, "{adaptive_clip_auc}, with a fixed norm {fixed_clip_auc}");
+    assert!(
+        adaptive_clip_auc > fixed_clip_auc - 0.1,
+        "{adaptive_clip_auc}, with a fixed norm {fixed_clip_auc}"
+    );
 }
 
 /// A final round evaluates the model on held-out records, and the privacy statement includes its cost.

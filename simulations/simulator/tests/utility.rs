@@ -291,7 +291,7 @@ fn the_public_files_give_the_published_numbers_of_records() {
 /// convolutional one makes fewer than three quarters as many errors.
 #[test]
 fn cnn_beats_softmax_regression_on_a_digit_subset() {
-    let Some(dir) = public_data_dir().filter(|_| trainers::program_is_built()) else { return };
+    let Some(dir) = public_data_dir().filter(|_| trainers::trainer_is_built()) else { return };
     let out = tempfile::tempdir().unwrap();
     let data = utility::tables(Choice::Digits, &dir.join("mnist_by_writer"), out.path(), false);
     let job = JobSpec::from_toml(include_str!("../../scenarios/public/digits-job.toml")).unwrap();

@@ -91,11 +91,7 @@ impl ResultCache {
         let report_done = |done: usize| {
             trained.store(done, Ordering::Relaxed);
             let remaining = estimate_remaining(done, to_train, started);
-            on_cells_done(CellsDone {
-                done: cached_count + done,
-                total: cells.len(),
-                remaining,
-            });
+            on_cells_done(CellsDone { done: cached_count + done, total: cells.len(), remaining });
         };
         report_done(0);
         let work = |index: usize| {

@@ -47,7 +47,10 @@ fn no_import_cycle_has_more_than_three_files() {
 #[test]
 fn top_level_modules_form_no_new_cycle() {
     let found = in_every_crate(top_level_cycles);
-    assert!(found == KNOWN_CYCLES, "break any new cycle, and remove resolved ones from KNOWN_CYCLES; found {found:#?}");
+    assert!(
+        found == KNOWN_CYCLES,
+        "break any new cycle, and remove resolved ones from KNOWN_CYCLES; found {found:#?}"
+    );
 }
 
 /// The cycles that `search` finds in all crates, sorted, each as `crate: modules`.

@@ -99,8 +99,7 @@ fn problems(text: &str) -> Vec<String> {
         found.push(format!("{lines} lines exceed the limit of {MAX_LINES}; split the file"));
     }
     if !text.starts_with("//!") {
-        found
-            .push("does not begin with a module comment (`//!`) that describes it".into());
+        found.push("does not begin with a module comment (`//!`) that describes it".into());
     }
     found
 }

@@ -14,7 +14,7 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
 use tributary_tests::{Federation, SHORT_TIMEOUT, eventually, python, root, tool};
 
-use crate::identity::help::{call_with_identity, person};
+use crate::identity::helpers::{call_with_identity, person};
 
 /// Time limit for one script, on a machine that is busy with other tests.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(600);

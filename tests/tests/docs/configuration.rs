@@ -60,7 +60,12 @@ const FILES: [(&str, &str, &str, &str); 7] = [
         "aggregator.toml",
         "In the aggregator's data directory; `tributary aggregator init` makes it.",
     ),
-    ("aggregator", "job", "A job", "The file that a researcher simulates and submits, and that agencies approve."),
+    (
+        "aggregator",
+        "job",
+        "A job",
+        "The file that a researcher simulates and submits, and that agencies approve.",
+    ),
 ];
 
 #[test]

@@ -27,7 +27,7 @@ const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
         &[
             "`tributary study request` asks for access under these terms",
             "all rounds are certified",
-            "Everything that was checked holds.",
+            "All checks passed.",
             "the budget ledger is valid",
         ],
     ),
@@ -44,7 +44,7 @@ const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
             "5 agencies. Cost to each agency",
             "all rounds are certified",
             "signed by the aggregator",
-            "model, card and lineage computed again",
+            "model, card and lineage recomputed",
             "release/model.safetensors is as it was given out",
         ],
     ),
@@ -88,7 +88,7 @@ fn tutorial_runs_from_start_to_finish() {
     let intervals = answers.matches("95 % interval").count();
     assert!(intervals >= 4, "expected two answers with two intervals each: {answers}");
     let release = chapter(&stdout, "3. Request a study and release a model");
-    assert_eq!(release.matches("Everything that was checked holds.").count(), 2, "{release}");
+    assert_eq!(release.matches("All checks passed.").count(), 2, "{release}");
 
     // The fairness attribution ranks first the two agencies whose tables lack women.
     let fairness_chapter = chapter(&stdout, "4. Investigate a fairness gap");
@@ -170,10 +170,7 @@ fn five_agencies_with_five_file_formats_train_and_answer_queries() {
         end,
     ];
     let stdout = run_page(&parts.concat(), dir.path());
-    assert!(
-        chapter(&stdout, "1. Train a model").contains("Everything that was checked holds."),
-        "{stdout}"
-    );
+    assert!(chapter(&stdout, "1. Train a model").contains("All checks passed."), "{stdout}");
     let count = chapter(&stdout, "Count")
         .lines()
         .find_map(|line| line.split(',').next()?.parse::<f64>().ok());

@@ -61,7 +61,10 @@ fn every_control_has_tests_that_exist() {
     page += "\n| control | in | what the program does | what is left to you | tests |\n|---|---|---|---|---|\n";
     for Control { id, title, of, does, left, tests: test_names } in &table.control {
         let is_known = |name: &String| table.component.iter().any(|known| known.name == *name);
-        assert!(!of.is_empty() && of.iter().all(is_known), "{id}: `of` must name known components, got {of:?}");
+        assert!(
+            !of.is_empty() && of.iter().all(is_known),
+            "{id}: `of` must name known components, got {of:?}"
+        );
         assert!(!test_names.is_empty(), "{id} is claimed without a test");
         let link = |name: &String| {
             let folder = tests.get(name).unwrap_or_else(|| panic!("{id}: there is no test {name}"));

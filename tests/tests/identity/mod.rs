@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-pub(crate) mod help;
+pub(crate) mod helpers;
 mod pki;
 mod renewal;
 mod revocation;

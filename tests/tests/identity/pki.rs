@@ -12,7 +12,7 @@ use tributary_tests::{Aggregator, Node, Outcome, SHORT_TIMEOUT};
 use tributary_transport::{NodeCredentials, TransportError};
 use zeroize::Zeroizing;
 
-use crate::identity::help::{check_renewal_often, configured, try_connect, wait_for};
+use crate::identity::helpers::{check_renewal_often, configured, try_connect, wait_for};
 
 const NODE_URI: &str = "spiffe://nih.example/tributary-node";
 

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use tributary_tests::lossy::LossyRelay;
 use tributary_transport::NodeCredentials;
 
-use crate::identity::help::{configured, federation, serial, try_connect, wait_for};
+use crate::identity::helpers::{configured, federation, serial, try_connect, wait_for};
 
 #[test]
 fn nodes_and_the_service_renew_by_themselves_while_jobs_run() {
@@ -87,10 +87,12 @@ fn an_operator_renews_by_hand_with_the_certificate_or_with_a_token() {
         assert!(list.lines().any(|l| l.contains(&old) && l.contains("revoked")), "{list}");
     }
     // The node and the aggregator display the same fingerprints.
-    let fingerprint = fingerprint_output.lines().next().unwrap().split_whitespace().last().unwrap().to_owned();
+    let fingerprint =
+        fingerprint_output.lines().next().unwrap().split_whitespace().last().unwrap().to_owned();
     let agencies = federation.aggregator.call(&["agency", "list"]).ok();
     assert!(agencies.contains(&fingerprint), "{agencies}");
     let status = federation.aggregator.call(&["status"]).ok();
-    let aggregator_fingerprint = fingerprint_output.lines().nth(1).unwrap().split_whitespace().last().unwrap();
+    let aggregator_fingerprint =
+        fingerprint_output.lines().nth(1).unwrap().split_whitespace().last().unwrap();
     assert!(status.contains(aggregator_fingerprint), "{status}");
 }

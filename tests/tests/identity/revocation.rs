@@ -4,7 +4,7 @@
 use tributary_tests::{Federation, Node, SHORT_TIMEOUT};
 use tributary_transport::{ClientOptions, NodeCredentials, TransportError, connect, renew};
 
-use crate::identity::help::{federation, serial, try_connect};
+use crate::identity::helpers::{federation, serial, try_connect};
 
 #[test]
 fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() {

@@ -2,7 +2,7 @@
 
 use tributary_tests::{Evidence, Job, Node, contents};
 
-use crate::identity::help::{call_with_identity, federation, person, try_person};
+use crate::identity::helpers::{call_with_identity, federation, person, try_person};
 
 #[test]
 fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
@@ -136,7 +136,7 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     let token = call_with_identity(&olga, &["role", "token", "--role", "auditor", "--name", "eve"]);
     try_person(aggregator, &root.join("eve"), &token.last_line()).ok();
     aggregator.call(&["role", "revoke", "operator/olga"]).ok();
-    crate::identity::help::wait_for("the operator is refused", || {
+    crate::identity::helpers::wait_for("the operator is refused", || {
         call_with_identity(&olga, &["job", "list"]).code != Some(0)
     });
     call_with_identity(&olga, &["job", "list"]).refused(&["revoked"]);

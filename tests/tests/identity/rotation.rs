@@ -3,7 +3,7 @@
 use tributary_tests::{Node, SHORT_TIMEOUT};
 use tributary_transport::NodeCredentials;
 
-use crate::identity::help::{check_renewal_often, federation, person, try_connect, wait_for};
+use crate::identity::helpers::{check_renewal_often, federation, person, try_connect, wait_for};
 
 #[test]
 fn the_authority_is_replaced_while_a_federation_works() {
@@ -37,12 +37,12 @@ fn the_authority_is_replaced_while_a_federation_works() {
     assert!(status().contains("researcher/ada"), "the status must also list users: {}", status());
     // A user's identity adopts the new authority when the user runs commands. `ca status` then no longer lists that
     // user.
-    crate::identity::help::call_with_identity(&ada, &["job", "list"]).ok();
-    crate::identity::help::call_with_identity(&ada, &["job", "list"]).ok();
+    crate::identity::helpers::call_with_identity(&ada, &["job", "list"]).ok();
+    crate::identity::helpers::call_with_identity(&ada, &["job", "list"]).ok();
     assert!(!status().contains("researcher/ada"), "{}", status());
 
     // Bob runs only one command, which suffices to renew his certificate and fetch the new authority.
-    crate::identity::help::call_with_identity(&bob, &["job", "list"]).ok();
+    crate::identity::helpers::call_with_identity(&bob, &["job", "list"]).ok();
     let retired = federation.aggregator.call(&["ca", "retire"]).ok();
     assert!(!retired.contains("new token"), "{retired}");
     wait_for("the old certificate is refused", || {
@@ -51,7 +51,7 @@ fn the_authority_is_replaced_while_a_federation_works() {
     federation.aggregator.cancel_after_progress(&job);
     // All members keep working under the new authority alone, also after a restart.
     for identity in [&ada, &bob] {
-        crate::identity::help::call_with_identity(identity, &["job", "list"]).ok();
+        crate::identity::helpers::call_with_identity(identity, &["job", "list"]).ok();
     }
     assert_eq!(federation.nodes[0].terminate(), Some(0));
     federation.nodes[0].serve();

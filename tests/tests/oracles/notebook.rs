@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use tributary_federation::trainers::program_is_built;
+use tributary_federation::trainers::trainer_is_built;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call_within;
 use tributary_tests::{python, root};
@@ -57,7 +57,7 @@ fn the_estimators_follow_scikit_learn() {
 /// Skipped unless the trainer program has been built.
 #[test]
 fn custom_model_guide_produces_a_learning_curve() {
-    if program_is_built() {
+    if trainer_is_built() {
         run_python_tests(&["test_own_model.py"], ("pandas, matplotlib", "results.txt"));
     }
 }
@@ -67,7 +67,7 @@ fn dask_cluster_trains_the_same_model_as_one_machine() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         return println!("skipped: starts a Dask cluster; `cargo xtask test --all` runs it");
     }
-    if program_is_built() {
+    if trainer_is_built() {
         run_python_tests(&["test_cluster.py"], ("distributed", "cluster.txt"));
     }
 }

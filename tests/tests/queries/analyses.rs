@@ -76,7 +76,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
 
     let simulate = || Command::new(binaries::path(Program::Simulate));
     let verified = call(simulate().args(["verify", "--run"]).arg(federation.export(&job))).ok();
-    expect_words("verify", &verified, &["kind=green", "Everything that was checked holds."]);
+    expect_words("verify", &verified, &["kind=green", "All checks passed."]);
     for node in &federation.nodes {
         node.settled_budget("toy");
         let rounds = node.charges().len();

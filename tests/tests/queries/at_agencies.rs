@@ -14,7 +14,7 @@ use tributary_tests::federation::RECORDS;
 use tributary_tests::table::table;
 use tributary_tests::{Federation, Node, Outcome, SHORT_TIMEOUT, eventually};
 
-use crate::identity::help::{call_with_identity, person};
+use crate::identity::helpers::{call_with_identity, person};
 
 const QUERY: &str = "SELECT kind, COUNT(*) AS n, AVG(x1) AS x FROM toy GROUP BY kind ORDER BY kind";
 
@@ -153,7 +153,7 @@ fn agencies_answer_a_query_and_are_charged_once() {
 fn verify(evidence: &Path) {
     let simulate = binaries::path(Program::Simulate);
     let output = call(Command::new(simulate).args(["verify", "--run"]).arg(evidence)).ok();
-    expect_words("verify", &output, &["1 of 1 certified", "Everything that was checked holds."]);
+    expect_words("verify", &output, &["1 of 1 certified", "All checks passed."]);
 }
 
 #[test]

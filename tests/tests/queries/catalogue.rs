@@ -11,7 +11,7 @@ use tributary_tests::call::call;
 use tributary_tests::session::RawSession;
 use tributary_tests::{Federation, SHORT_TIMEOUT, eventually, python};
 
-use crate::identity::help::{call_with_identity, person};
+use crate::identity::helpers::{call_with_identity, person};
 
 /// A steward's edits to the template that `--new` prints.
 const TEMPLATE_EDITS: [(&str, &str); 6] = [

@@ -5,4 +5,4 @@ mod analyses;
 mod at_agencies;
 mod catalogue;
 mod postgres;
-mod questions_during_training;
+mod queries_during_training;

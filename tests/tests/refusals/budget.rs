@@ -55,7 +55,11 @@ fn a_job_beyond_the_datasets_limit_fails_and_names_the_agency() {
     for agency in ["north", "east", "south"] {
         federation.node(agency).settled_budget("spent");
     }
-    assert_eq!(federation.node("south").budget("spent"), before, "a refused job must not spend budget");
+    assert_eq!(
+        federation.node("south").budget("spent"),
+        before,
+        "a refused job must not spend budget"
+    );
 
     // The same job runs on a dataset with unspent budget, and a smaller job fits the remaining budget.
     assert_eq!(submit(&federation, &job("fresh", "1.5"))["state"], "done");

@@ -95,7 +95,9 @@ fn check_rerun_changes_only_settings(aggregator: &Aggregator, node: &Node, root:
     // The token file does not exist, because an enrolled node needs no token.
     let enrol = ["enrol", "--aggregator", &url, "--token-file", "gone", "--settings", path];
     let before = contents(node.dir());
-    for (invalid_settings, expected_word) in [("thread = 1", "thread"), ("agency = \"south\"", "enrolment")] {
+    for (invalid_settings, expected_word) in
+        [("thread = 1", "thread"), ("agency = \"south\"", "enrolment")]
+    {
         fs::write(&file, invalid_settings).unwrap();
         node.call(&enrol).refused(&[path, expected_word]);
         // The settings are validated before the token.

@@ -77,8 +77,9 @@ impl TestCluster {
         let job_field = format!("\"job\":\"{job}\"");
         eventually("the job's end is in the audit log", LONG_TIMEOUT, || {
             let audit_log = aggregator.call(&["audit", "export"]).unwrap();
-            let has_ended =
-                audit_log.lines().any(|line| line.contains("job-ended") && line.contains(&job_field));
+            let has_ended = audit_log
+                .lines()
+                .any(|line| line.contains("job-ended") && line.contains(&job_field));
             if has_ended { Ok(()) } else { Err(audit_log) }
         });
         aggregator.export(job, &out).unwrap();

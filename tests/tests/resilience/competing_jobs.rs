@@ -24,7 +24,8 @@ fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
             aggregator.wait_until(job, "offered", SHORT_TIMEOUT, |s| s["hash"].is_string());
         (status["submitted_at"].to_string(), status["hash"].as_str().unwrap().to_owned())
     };
-    let (older, younger) = if time_and_hash(&one) < time_and_hash(&other) { (one, other) } else { (other, one) };
+    let (older, younger) =
+        if time_and_hash(&one) < time_and_hash(&other) { (one, other) } else { (other, one) };
     let approve = |agency: usize, job: &str| {
         let (node, hash) = (&nodes[agency], time_and_hash(job).1);
         eventually("the node lists the approval request", SHORT_TIMEOUT, || {

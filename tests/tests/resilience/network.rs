@@ -40,7 +40,8 @@ fn interrupted_upload_resumes_at_the_next_chunk() {
     federation.aggregator.wait_until_done(&job);
     let log = federation.aggregator.process().log();
     let log_rest = log.split("isle has reconnected; its upload resumes at chunk ").nth(1);
-    let chunk: u32 = log_rest.expect(&log)
+    let chunk: u32 = log_rest
+        .expect(&log)
         .chars()
         .take_while(char::is_ascii_digit)
         .collect::<String>()

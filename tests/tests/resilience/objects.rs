@@ -104,9 +104,12 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
     let lost = find_object(aggregator.dir(), &sum);
     fs::remove_file(&lost).unwrap();
     aggregator.serve();
-    aggregator.wait_until(&damaged, "marked as having a lost object", tributary_tests::SHORT_TIMEOUT, |status| {
-        status["lost_objects"][0] == "sum of round 1"
-    });
+    aggregator.wait_until(
+        &damaged,
+        "marked as having a lost object",
+        tributary_tests::SHORT_TIMEOUT,
+        |status| status["lost_objects"][0] == "sum of round 1",
+    );
     expect_words("status", &run(aggregator, "status").ok(), &[&format!("{damaged} has 1 lost")]);
     let checked = run(aggregator, "store check");
     assert!(!checked.stderr.contains("job cancel"), "{}", checked.stderr);

@@ -26,7 +26,9 @@ fn guide_code_blocks(language: &str) -> Vec<String> {
 fn configure_postgres_per_guide(postgres: &Postgres, dir: &Path) -> String {
     let self_signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let port = free_address().unwrap().port();
-    for statement in guide_code_blocks("sql")[0].replace("'PASSWORD'", &format!("'{PASSWORD}'")).lines() {
+    for statement in
+        guide_code_blocks("sql")[0].replace("'PASSWORD'", &format!("'{PASSWORD}'")).lines()
+    {
         postgres.sql("postgres", statement).unwrap();
     }
     postgres.stop().unwrap();
@@ -226,7 +228,8 @@ fn check_wrong_credentials_are_refused(federation: &Federation, settings: &str) 
 #[test]
 fn a_job_trains_with_its_models_in_a_bucket() {
     let Some(server) = S3::start().unwrap() else { return };
-    let objects = guide_code_blocks("toml")[1].replace("https://s3.example.gov", &server.endpoint());
+    let objects =
+        guide_code_blocks("toml")[1].replace("https://s3.example.gov", &server.endpoint());
     let mut federation = Federation::configured(&["north", "east", "south"], |dir, text| {
         let key =
             format!("aws_access_key_id = {}\naws_secret_access_key = {}\n", S3::KEY, S3::SECRET);

@@ -12,7 +12,7 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call;
 use tributary_tests::{Federation, Job, Outcome};
 
-use crate::identity::help::{call_with_identity, person};
+use crate::identity::helpers::{call_with_identity, person};
 
 fn submit(federation: &Federation, job: &Job, from: &str) -> Outcome {
     let file = federation.root().join("next.toml");
@@ -88,7 +88,7 @@ fn new_job_continues_from_the_model_of_a_cancelled_job() {
     let stdout = verify_release(&release, &[&newer]).ok();
     assert!(stdout.contains("none given of job toy"), "{stdout}");
     let stdout = verify_release(&release, &[&newer, &older]).ok();
-    assert!(stdout.contains("the lineage of job toy computed again"), "{stdout}");
+    assert!(stdout.contains("the lineage of job toy recomputed"), "{stdout}");
     assert!(!stdout.contains("none given"), "{stdout}");
 
     // The finished second job can be continued too, from a researcher's own machine.

@@ -114,7 +114,11 @@ fn demo_open_serves_a_federation_until_interrupted() {
 
 fn check_summary(summary: &Value) {
     assert_eq!(summary["agencies"], serde_json::json!(AGENCIES));
-    assert_eq!(summary["rounds"].as_u64(), Some(ROUNDS + 1), "the count must include the statistics round");
+    assert_eq!(
+        summary["rounds"].as_u64(),
+        Some(ROUNDS + 1),
+        "the count must include the statistics round"
+    );
     assert_eq!(summary["survivors"].as_array().unwrap().len() as u64, ROUNDS + 1);
     for key in ["test_auc", "test_accuracy", "pooled_test_auc"] {
         let value = summary[key].as_f64().unwrap();

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use tributary_tests::call::expect_words;
 use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
-use crate::identity::help::{call_with_identity, person};
+use crate::identity::helpers::{call_with_identity, person};
 
 /// The dataset card of the table that every test node has.
 pub(super) const CARD: &str = "title = \"Made-up records\"\ndescription = \"For a test.\"\n\

@@ -9,7 +9,7 @@ use std::fs;
 use tributary_tests::{Federation, SHORT_TIMEOUT, eventually};
 
 use super::first_job::{CARD, TARGET, publish};
-use crate::identity::help::{call_with_identity, person};
+use crate::identity::helpers::{call_with_identity, person};
 
 const POLICY: &str = r#"
 datasets = ["toy"]

@@ -5,7 +5,7 @@
 use std::fmt::Write;
 use std::process::Command;
 
-use tributary_federation::trainers::program_is_built;
+use tributary_federation::trainers::trainer_is_built;
 use tributary_tests::{Federation, Node};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
@@ -71,7 +71,7 @@ fn trainer_pid(node: &mut Node) -> Option<u32> {
 
 #[test]
 fn a_killed_trainer_costs_a_node_nothing_but_time() {
-    if !program_is_built() {
+    if !trainer_is_built() {
         return;
     }
     let mut federation = Federation::enrolled(&AGENCIES);
@@ -85,8 +85,8 @@ fn a_killed_trainer_costs_a_node_nothing_but_time() {
     let mut killed = 0;
     for round in [2, 6, 10] {
         federation.aggregator.wait_for_round(&job, round);
-        let id =
-            trainer_pid(federation.node("east")).expect("a trainer process must run during the job");
+        let id = trainer_pid(federation.node("east"))
+            .expect("a trainer process must run during the job");
         killed += usize::from(
             Command::new("kill").args(["-9", &id.to_string()]).status().unwrap().success(),
         );

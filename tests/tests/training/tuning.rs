@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use tributary_federation::trainers::program_is_built;
+use tributary_federation::trainers::trainer_is_built;
 use tributary_tests::Federation;
 use tributary_tests::binaries::{Program, path};
 use tributary_tests::call::{call, call_within};
@@ -139,7 +139,7 @@ fn train_on(
 /// This test downloads 350 MB and takes minutes, because the development profile does not optimise the trainer program.
 #[test]
 fn nodes_tune_a_decoder_to_write() {
-    if std::env::var_os("TRIBUTARY_ALL").is_none() || !program_is_built() {
+    if std::env::var_os("TRIBUTARY_ALL").is_none() || !trainer_is_built() {
         println!("skipped: TRIBUTARY_ALL=1 runs this");
         return;
     }
@@ -205,7 +205,7 @@ fn conversations(seed: usize) -> String {
 #[test]
 fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {
     let Some(trainer) =
-        std::env::var("TRIBUTARY_TRANSFORMERS_TRAINER").ok().filter(|_| program_is_built())
+        std::env::var("TRIBUTARY_TRANSFORMERS_TRAINER").ok().filter(|_| trainer_is_built())
     else {
         println!("skipped: `cargo xtask check-hf` runs this");
         return;

@@ -53,7 +53,7 @@ fn steward_sees_the_requester_and_the_denial_reason_stays_internal() {
             Some(text()).filter(|text| text.contains(words)).ok_or_else(text)
         })
     };
-    wait_for("knows no full name", &|| show(&hash));
+    wait_for("has no full name", &|| show(&hash));
 
     // The steward also sees requester details that are added after the request.
     let details = [

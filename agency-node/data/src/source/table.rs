@@ -82,7 +82,7 @@ pub struct Notes {
     pub structure: Structure,
     /// CSV rows with a multi-line cell whose lines the dialect's `TextRule` cannot distinguish from separate rows, as
     /// (number of such rows, line number of the first).
-    pub lost_texts: Option<(u64, u64)>,
+    pub misread_multiline_rows: Option<(u64, u64)>,
     /// All-empty CSV rows between other rows, as (number of such rows, line number of the first). They are skipped.
     pub blank_rows: Option<(u64, u64)>,
     /// The selected columns that are typed as UTC timestamps.

@@ -198,7 +198,9 @@ fn integers_rewritten_as_decimals_are_read_unchanged() {
             let write = |is_changed: bool| {
                 let x = |row: i64| match (is_changed, separator) {
                     (false, _) => (row % 17).to_string(),
-                    (true, ",") if zero_fraction == ",0" => format!("\"{}{zero_fraction}\"", row % 17),
+                    (true, ",") if zero_fraction == ",0" => {
+                        format!("\"{}{zero_fraction}\"", row % 17)
+                    }
                     (true, _) => format!("{}{zero_fraction}", row % 17),
                 };
                 let port = |row: i64| if row % 3 == 0 { "a" } else { "b" };

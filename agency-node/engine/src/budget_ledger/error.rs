@@ -67,7 +67,9 @@ pub enum BudgetError {
     #[error("job {0}: no budget reservation covers another attempt")]
     NotReserved(String),
     /// A reservation cannot be freed once an attempt is charged to it.
-    #[error("job {0} has charged an attempt, so its reservation cannot be freed until the job ends")]
+    #[error(
+        "job {0} has charged an attempt, so its reservation cannot be freed until the job ends"
+    )]
     InUse(String),
     /// A second charge for one attempt, or for one round of a job without noise.
     #[error(

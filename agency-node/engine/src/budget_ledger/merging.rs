@@ -27,7 +27,11 @@ impl BudgetLedger {
         let (source, target) = self.mergeable_accounts(dataset, target_dataset)?;
         let limit = merged_limit(source, target);
         let (dataset, target_dataset) = (dataset.to_owned(), target_dataset.to_owned());
-        self.write(BudgetEntry::Joined { dataset, with: target_dataset, limit }, timestamp, identity)
+        self.write(
+            BudgetEntry::Joined { dataset, with: target_dataset, limit },
+            timestamp,
+            identity,
+        )
     }
 
     /// Returns the accounts of two datasets if they can be merged.
@@ -120,7 +124,8 @@ fn merged_limit(source: &BudgetAccount, target: &BudgetAccount) -> BudgetLimit {
     // An account without charges is compatible with any accounting method. It therefore contributes only its epsilon,
     // delta and reserved share of delta, and takes the remaining terms from the account with charges.
     let with_limits_of = |charged_terms: AccountTerms, unused_terms: &AccountTerms| {
-        let AccountTerms { epsilon, delta, reserved_delta_share: reserved_share, .. } = *unused_terms;
+        let AccountTerms { epsilon, delta, reserved_delta_share: reserved_share, .. } =
+            *unused_terms;
         AccountTerms { epsilon, delta, reserved_delta_share: reserved_share, ..charged_terms }
     };
     let merged = match (source.has_spent(), target.has_spent()) {

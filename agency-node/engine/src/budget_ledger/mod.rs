@@ -14,17 +14,17 @@
 //!
 //! This module must not use files or databases. It produces the entries of a hash chain and is rebuilt from them.
 
-mod absorbing;
 mod account;
 mod advice;
 pub mod entry;
 mod error;
 mod forecast;
+mod free_reservation;
 mod grant;
 mod history;
+mod import;
 mod limits;
 mod merging;
-mod release;
 mod reservation;
 mod study;
 mod unit;
@@ -465,7 +465,7 @@ impl BudgetLedger {
             }
             BudgetEntry::Closed { dataset, job } => self.account_mut(dataset)?.close(job)?,
             BudgetEntry::Released { dataset, job } => {
-                self.account_mut(dataset)?.release_reservation(job)?
+                self.account_mut(dataset)?.free_reservation(job)?
             }
             BudgetEntry::WrittenOff { .. } => {
                 self.accounts.values_mut().for_each(BudgetAccount::write_off);

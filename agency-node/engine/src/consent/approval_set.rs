@@ -78,7 +78,8 @@ impl ApprovalSubject<'_> {
         if let Some(counted) = valid.get(..required)
             && let Some(first_to_expire) = counted.last()
         {
-            let names: Vec<&str> = counted.iter().map(|approval| approval.steward.as_str()).collect();
+            let names: Vec<&str> =
+                counted.iter().map(|approval| approval.steward.as_str()).collect();
             let mut versions = counted.iter().map(|approval| &approval.dataset_version);
             let version = versions.find(|version| *version != ANY_VERSION);
             return Ok(ApprovalSet {

@@ -110,7 +110,8 @@ fn local_update(
     let (normalisation, full_parameters) = (&state.normalisation, full_parameters.to_vec());
     let trained_parameters = match train_corrected(
         input.trainer,
-        &sources, normalisation,
+        &sources,
+        normalisation,
         full_parameters,
         &settings,
         correction,

@@ -24,7 +24,8 @@ impl Engine {
     /// Builds the first frame of a session. An attempt from the previous session is dropped, because the aggregator
     /// counted this node as a dropout. If its vector is already masked, the upload can resume instead.
     pub fn hello(&mut self, software_version: &str) -> FromNode {
-        let loses_attempt = |job: &&ActiveJob| job.resumable_upload().is_none() || !self.jobs.can_resume(job);
+        let loses_attempt =
+            |job: &&ActiveJob| job.resumable_upload().is_none() || !self.jobs.can_resume(job);
         let interrupted_jobs: Vec<_> =
             self.jobs.iter().filter(loses_attempt).map(ActiveJob::hash).collect();
         for job in self.jobs.iter_mut().filter(|job| interrupted_jobs.contains(&job.hash())) {

@@ -217,7 +217,7 @@ pub enum StateChange {
         manifest: String,
     },
     /// An accepted job is preempted by an older one before key agreement. It is removed, and may be accepted again.
-    Released {
+    Preempted {
         /// The budget ledger entry.
         entry: Entry,
         /// The job's hash, hex.

@@ -224,7 +224,8 @@ impl Engine {
         let changed_reply = |(hash, sent): (&[u8; 32], &Option<StudyReply>)| {
             let study = self.consent.studies.get(&hex::encode(hash))?;
             // `until` is the approval's expiry in Unix seconds, or 0 if the reply is not an approval.
-            let approval_expired = sent.as_ref().is_some_and(|sent| (1..=unix_now).contains(&sent.until));
+            let approval_expired =
+                sent.as_ref().is_some_and(|sent| (1..=unix_now).contains(&sent.until));
             let is_approved = |sent: &StudyReply| sent.answer == StudyAnswer::Approved;
             let is_due = rechecks_approved && sent.as_ref().is_some_and(is_approved);
             if !rechecks_all && ((!approval_expired && !is_due) || is_expired(study, now)) {

@@ -129,8 +129,10 @@ pub fn seconds_per_round(job: &Job, declared_records: u64) -> Option<f64> {
         + MULTIPLY_ADDS_PER_ACTIVATION * trained_cost.activations as f64;
     let overhead =
         SECONDS_PER_OPERATION * trained_cost.operations as f64 / f64::from(network.microbatch);
-    let frozen_multiply_adds = frozen_cost.multiply_adds as f64 + MULTIPLY_ADDS_PER_ACTIVATION * frozen_cost.activations as f64;
-    let frozen_seconds = frozen_multiply_adds / MULTIPLY_ADDS_PER_SECOND + SECONDS_PER_OPERATION * frozen_cost.operations as f64;
+    let frozen_multiply_adds = frozen_cost.multiply_adds as f64
+        + MULTIPLY_ADDS_PER_ACTIVATION * frozen_cost.activations as f64;
+    let frozen_seconds = frozen_multiply_adds / MULTIPLY_ADDS_PER_SECOND
+        + SECONDS_PER_OPERATION * frozen_cost.operations as f64;
     Some(
         3.0 * records * (multiply_adds / MULTIPLY_ADDS_PER_SECOND + overhead)
             + records.min(declared) * frozen_seconds,
@@ -139,7 +141,8 @@ pub fn seconds_per_round(job: &Job, declared_records: u64) -> Option<f64> {
 
 /// Returns the memory for computing a query, apart from its sums. An SQL query streams rows without keeping them.
 fn query_bytes(query: &QuerySpec, declared_records: u64) -> u64 {
-    let text_columns = query.columns.values().filter(|column| matches!(column, Column::Text { .. }));
+    let text_columns =
+        query.columns.values().filter(|column| matches!(column, Column::Text { .. }));
     let text_cache_bytes = text_columns.count() as u64 * TEXT_CACHE_BYTES;
     if query.analysis.is_some() {
         // An analysis keeps every row, and the index at which each privacy unit ends. With a person column, the rows

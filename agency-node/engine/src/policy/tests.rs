@@ -67,9 +67,14 @@ fn omitted_settings_default_to_the_strict_choice() {
     assert!(policy.approval.required && policy.approval.auto.is_none());
     assert!(policy.approval.stewards.is_empty(), "by default no steward may approve jobs");
     assert_eq!((policy.max_memory_mib, policy.max_disk_mib), (8192, 4096));
-    for required_setting in ["operations", "max_epsilon_per_year", "datasets", "modes", "max_rounds"] {
-        let without_setting: String =
-            EXAMPLE.lines().filter(|l| !l.starts_with(required_setting)).map(|l| format!("{l}\n")).collect();
+    for required_setting in
+        ["operations", "max_epsilon_per_year", "datasets", "modes", "max_rounds"]
+    {
+        let without_setting: String = EXAMPLE
+            .lines()
+            .filter(|l| !l.starts_with(required_setting))
+            .map(|l| format!("{l}\n"))
+            .collect();
         let error = Policy::parse(&without_setting).unwrap_err().to_string();
         assert!(error.contains(required_setting), "{error}");
     }

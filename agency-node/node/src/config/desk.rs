@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_daemon::https::parse_secure_url;
-use tributary_daemon::sign_in::{ProviderSettings, is_email_key, names_person};
+use tributary_daemon::sign_in::{ProviderSettings, is_email_key, matches_user};
 use tributary_daemon::web::check_site;
 
 use crate::consent::check_steward_name;
@@ -47,7 +47,7 @@ impl DeskConfig {
     /// one person could then give two approvals.
     pub fn steward_of(&self, subject: &str, email: &str) -> Option<&str> {
         let mut matching =
-            self.stewards.iter().filter(|(_, person)| names_person(person, subject, email));
+            self.stewards.iter().filter(|(_, person)| matches_user(person, subject, email));
         matching.next().filter(|_| matching.next().is_none()).map(|(name, _)| name.as_str())
     }
 

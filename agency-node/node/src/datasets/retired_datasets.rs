@@ -72,7 +72,9 @@ mod tests {
         retired_datasets.set_retired(["d".to_owned()].into());
         retired_datasets.update(&mut federation.engines[0]);
         assert!(retired_datasets.has_changed() && federation.engines[0].datasets().count() == 0);
-        let JobDecision::Refused { code, .. } = federation.answer(0) else { panic!("expected a refusal") };
+        let JobDecision::Refused { code, .. } = federation.answer(0) else {
+            panic!("expected a refusal")
+        };
         assert_eq!(code, RefusalCode::UnknownDataset);
         // The dataset is reinstated.
         retired_datasets.mark_announced();
@@ -88,7 +90,9 @@ mod tests {
         assert_eq!(federation.answer(0), JobDecision::Accepted);
         // A concurrent query counts as a new job, and is refused.
         federation.change(replace_with_query);
-        let JobDecision::Refused { code, .. } = federation.answer(0) else { panic!("expected a refusal") };
+        let JobDecision::Refused { code, .. } = federation.answer(0) else {
+            panic!("expected a refusal")
+        };
         assert_eq!(code, RefusalCode::UnknownDataset);
     }
 }

@@ -14,7 +14,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Unit;
-use tributary_daemon::metrics::{MetricSet, bytes_gauge_value};
+use tributary_daemon::metrics::{MetricSet, gauge_value};
 use tributary_daemon::monitoring::MonitoringSource;
 use tributary_daemon::notifications::FollowMetrics;
 use tributary_transport::pki::certificate::{leaf_from_pem, validity};
@@ -297,7 +297,7 @@ impl MonitoringSource for Metrics {
     fn metrics(&self) -> String {
         self.ready.set(MonitoringSource::ready(self).is_ok().into());
         self.not_after.set(self.certificate_expiry().unwrap_or(0));
-        self.resident.set(bytes_gauge_value(tributary_process::resident_bytes()));
+        self.resident.set(gauge_value(tributary_process::resident_bytes()));
         self.set.encode_text()
     }
 

@@ -41,7 +41,7 @@ enum QueuedWrite {
 impl QueuedWrite {
     fn as_write(&self) -> Write<'_> {
         match self {
-            Self::Record(record) => Write::Record(record),
+            Self::Record(record) => Write::Change(record),
             Self::Audit(now, event) => Write::Audit(&now.0, event),
         }
     }

@@ -73,13 +73,13 @@ impl Disk {
     fn write(&mut self, writes: &[Write<'_>]) -> Result<(), StorageError> {
         self.step()?;
         let cached = writes.iter().filter_map(|write| match write {
-            Write::Record(change) => Some(clone_change(change)),
+            Write::Change(change) => Some(clone_change(change)),
             Write::Audit(..) => None,
         });
         let cached: Vec<_> = cached.collect();
         self.step()?;
         let needs_head_flush = |change: &StateChange| {
-            !Write::Record(change).is_deferrable()
+            !Write::Change(change).is_deferrable()
                 && !persisted_ledger_entries(std::slice::from_ref(change)).is_empty()
         };
         let is_flushed = cached.iter().any(needs_head_flush);
@@ -150,7 +150,7 @@ impl Machine {
         for query in stored_jobs(&disk.durable).iter().filter(|job| job.is_query()) {
             for output in engine.end_interrupted(&now(), query) {
                 if let Output::Persist(change) = output {
-                    disk.write(&[Write::Record(&change)]).unwrap();
+                    disk.write(&[Write::Change(&change)]).unwrap();
                 }
             }
         }
@@ -225,7 +225,7 @@ pub(super) fn send_first_driver(disk: SharedDisk, limits: Limits) -> BoxedDriver
         }
         let mut disk = disk.0.lock().unwrap();
         sent.iter().for_each(|frame| disk.record_sent(frame, &limits));
-        let _ = pending_writes.iter().try_for_each(|change| disk.write(&[Write::Record(change)]));
+        let _ = pending_writes.iter().try_for_each(|change| disk.write(&[Write::Change(change)]));
         sent
     })
 }
@@ -238,8 +238,8 @@ fn clone_change(change: &StateChange) -> StateChange {
             job: job.clone(),
             manifest: manifest.clone(),
         },
-        StateChange::Released { entry, job } => {
-            StateChange::Released { entry: entry.clone(), job: job.clone() }
+        StateChange::Preempted { entry, job } => {
+            StateChange::Preempted { entry: entry.clone(), job: job.clone() }
         }
         StateChange::Epoch { job, secret } => {
             StateChange::Epoch { job: job.clone(), secret: Secret(secret.0.clone()) }

@@ -74,7 +74,10 @@ fn records_reach_the_wire_in_one_place_and_only_after_a_charge() {
     let charge = round.find("ledger.charge(").unwrap();
     let persist = charge + round[charge..].find("Persist(StateChange::Ledger(entry))").unwrap();
     let release = round.find(".release_upload(").unwrap();
-    assert!(charge < persist && persist < release, "the charge must be made and then persisted before the upload is released");
+    assert!(
+        charge < persist && persist < release,
+        "the charge must be made and then persisted before the upload is released"
+    );
     // Only the daemon's output processing sends uploads, and only after the gate's check.
     let upload_sites: Vec<_> = occurrences("Output::Upload { job, upload } =>");
     assert_eq!(upload_sites, once_in("outputs.rs"));
@@ -176,7 +179,8 @@ fn repeated_upload_is_identical_and_charged_once() {
 fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
     let mut federation = Federation::new(JOB).accepted();
     let facts = federation.agree_keys(1);
-    let (disk, blocked_count) = (SharedDisk::default(), std::sync::Arc::new(std::sync::Mutex::new(0)));
+    let (disk, blocked_count) =
+        (SharedDisk::default(), std::sync::Arc::new(std::sync::Mutex::new(0)));
     let (shared_blocked_count, limits) = (blocked_count.clone(), federation.limits);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     federation.driver = Some(Box::new(move |engine, frame| {

@@ -37,7 +37,8 @@ impl RowReader {
     /// Creates a reader for rows of `width` values.
     pub(super) fn new(graph: &Graph, width: usize) -> Self {
         let vocabulary_size = smallest_embedding_size(graph);
-        let value_count = |input: &GraphInput| input.shape.iter().map(|size| *size as usize).product();
+        let value_count =
+            |input: &GraphInput| input.shape.iter().map(|size| *size as usize).product();
         let widths: Vec<usize> = graph.inputs.iter().map(value_count).collect();
         let kinds = graph.inputs.iter().zip(&widths).flat_map(|(input, width)| {
             let kind = match input.kind {

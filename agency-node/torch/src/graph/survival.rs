@@ -53,8 +53,11 @@ mod tests {
         let log_hazards = [0.3f32, -0.7, 1.1];
         let targets = exposures_and_events(&labels, &intervals)
             .map(|values| Tensor::from_slice(&values).view([labels.len() as i64, 3]));
-        let log_hazards_per_row = Tensor::from_slice(&log_hazards).expand([labels.len() as i64, 3], false);
-        let found = Vec::<f32>::try_from(losses(&log_hazards_per_row, &targets[0], &targets[1]).unwrap()).unwrap();
+        let log_hazards_per_row =
+            Tensor::from_slice(&log_hazards).expand([labels.len() as i64, 3], false);
+        let found =
+            Vec::<f32>::try_from(losses(&log_hazards_per_row, &targets[0], &targets[1]).unwrap())
+                .unwrap();
         for (label, found) in labels.iter().zip(found) {
             let mut reference = tributary_training::EventLosses::default();
             if label.is_finite() {

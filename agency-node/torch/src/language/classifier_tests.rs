@@ -255,7 +255,8 @@ fn evaluation_sum_gives_the_metrics_of_a_direct_evaluation() {
     let data = Dataset::read_csv(format!("t,y\n{rows}").as_bytes(), &spec).unwrap();
     let held_out: Vec<u32> = (0..90).filter(|row| data.is_held_out(*row, 0.5)).collect();
     assert!((20..70).contains(&held_out.len()), "{}", held_out.len());
-    let (normalisation, units) = (Normalisation::identity(0), held_out.chunks(1).collect::<Vec<_>>());
+    let (normalisation, units) =
+        (Normalisation::identity(0), held_out.chunks(1).collect::<Vec<_>>());
     let sum = quality::contribution(
         &mut trainer,
         &parameters,

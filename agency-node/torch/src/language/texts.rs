@@ -45,12 +45,17 @@ fn classes(labels: &[f32], outputs: usize, bad: &mut [bool]) -> Vec<i64> {
 }
 
 /// Splits each row into two texts, `[rows, context / 2]` each. Each token `t` of the second text is stored as `-2 - t`.
-pub(super) fn make_pair_inputs(rows: Rows<'_>, labels: Option<&[f32]>, vocabulary_size: usize) -> Inputs {
+pub(super) fn make_pair_inputs(
+    rows: Rows<'_>,
+    labels: Option<&[f32]>,
+    vocabulary_size: usize,
+) -> Inputs {
     let max_length = rows.width() / 2;
     let (mut first, mut second) = (Vec::new(), Vec::new());
     let mut bad = Vec::with_capacity(rows.len());
     for (rows_done, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
-        let row_tokens: Vec<_> = row.iter().map_while(|value| read_token(*value, vocabulary_size)).collect();
+        let row_tokens: Vec<_> =
+            row.iter().map_while(|value| read_token(*value, vocabulary_size)).collect();
         let first_length = row_tokens.iter().take_while(|(_, is_first)| *is_first).count();
         let (first_text, second_text) = row_tokens.split_at(first_length);
         let is_valid_pair = [first_text.len(), second_text.len()]
@@ -76,7 +81,12 @@ pub(super) fn make_pair_inputs(rows: Rows<'_>, labels: Option<&[f32]>, vocabular
 
 /// Returns a few distinct texts of different lengths for the independence probe, which checks that a row's gradient
 /// does not depend on other rows.
-pub(super) fn probe_inputs(context: usize, vocabulary_size: usize, outputs: usize, pairs: bool) -> Inputs {
+pub(super) fn probe_inputs(
+    context: usize,
+    vocabulary_size: usize,
+    outputs: usize,
+    pairs: bool,
+) -> Inputs {
     const ROWS: usize = 7;
     let context = if pairs { context / 2 } else { context };
     let token = |i: usize| {
@@ -93,7 +103,8 @@ pub(super) fn probe_inputs(context: usize, vocabulary_size: usize, outputs: usiz
     let token_ids: Vec<i64> = (0..ROWS * context).map(token).collect();
     let mut inputs = Inputs::new(vec![false; ROWS]);
     if pairs {
-        let paired_text = token_ids.iter().map(|token| if *token < 0 { -1 } else { token / 2 }).collect();
+        let paired_text =
+            token_ids.iter().map(|token| if *token < 0 { -1 } else { token / 2 }).collect();
         inputs = inputs.with_integers(paired_text, context, -1);
     }
     inputs.with_integers(token_ids, context, -1).with_labels(labels)

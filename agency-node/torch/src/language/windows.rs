@@ -16,7 +16,8 @@ pub(super) fn make_inputs(rows: Rows<'_>, vocabulary_size: usize) -> Inputs {
     let mut bad = Vec::with_capacity(rows.len());
     for (rows_done, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
         // Token indices are exactly representable in f32, so a non-integer value is invalid.
-        let row_tokens: Vec<_> = row.iter().map_while(|value| read_token(*value, vocabulary_size)).collect();
+        let row_tokens: Vec<_> =
+            row.iter().map_while(|value| read_token(*value, vocabulary_size)).collect();
         let is_valid = row[row_tokens.len()..].iter().all(|value| *value == PADDING);
         bad.push(!is_valid);
         let row_tokens = if is_valid { row_tokens } else { Vec::new() };

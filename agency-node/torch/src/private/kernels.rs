@@ -121,7 +121,9 @@ pub(crate) fn add_weighted(matrices: &[Tile], weights: &[f64], sum: &mut [f64], 
                 );
                 let Some(sum) = sum.get_mut(row * columns..) else { continue };
                 let mut total = [0.0; F64_TILE_ROWS * COLUMNS];
-                for (values, weight) in parts.iter().skip(part_index).step_by(parts_per_matrix).zip(weights) {
+                for (values, weight) in
+                    parts.iter().skip(part_index).step_by(parts_per_matrix).zip(weights)
+                {
                     for (total, value) in total.iter_mut().zip(values) {
                         *total = multiply_add.apply(*weight, f64::from(*value), *total);
                     }

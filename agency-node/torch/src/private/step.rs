@@ -58,8 +58,11 @@ fn sum_by_row(
 ) -> Result<Vec<ClippedSum>, PerSampleError> {
     let new_thread_state = || (parameters.shared(), Sums::zeros(parameters), 0, 0);
     let (dimension, count) = (parameters.dimension(), inputs.len().div_ceil(rows));
-    let parts =
-        fold(dimension, count, new_thread_state, |(parameters, sums, non_finite, unclipped), index| {
+    let parts = fold(
+        dimension,
+        count,
+        new_thread_state,
+        |(parameters, sums, non_finite, unclipped), index| {
             let start = index * rows;
             let unpadded_rows = rows.min(inputs.len() - start);
             let tensors =
@@ -75,7 +78,8 @@ fn sum_by_row(
                 *unclipped += usize::from(weight == Some(1.0));
                 weight
             })
-        })?;
+        },
+    )?;
     let part = |(_, sums, non_finite, unclipped): (_, Sums, _, _)| ClippedSum {
         sum: sums.into_flat(),
         non_finite,
@@ -104,9 +108,13 @@ fn sum_by_person(
         end - length..end
     };
     let persons: Vec<_> = inputs.units().unwrap_or_default().iter().map(next_person_rows).collect();
-    let new_thread_state = || (parameters.shared(), ClippedSum::zeros(dimension), vec![0.0f32; dimension]);
-    let parts =
-        fold(dimension, persons.len(), new_thread_state, |(parameters, out, person_gradient), index| {
+    let new_thread_state =
+        || (parameters.shared(), ClippedSum::zeros(dimension), vec![0.0f32; dimension]);
+    let parts = fold(
+        dimension,
+        persons.len(),
+        new_thread_state,
+        |(parameters, out, person_gradient), index| {
             let rows = persons[index].clone();
             let factor = if rows.clone().any(|row| inputs.is_bad(row)) {
                 None
@@ -129,7 +137,8 @@ fn sum_by_person(
             }
             out.unclipped += usize::from(factor == Some(1.0));
             Ok::<_, PerSampleError>(())
-        })?;
+        },
+    )?;
     Ok(parts.into_iter().map(|(_, sum, _)| sum).collect())
 }
 

@@ -89,7 +89,13 @@ fn random_labels_are_not_overfitted() {
     );
     // Multiples of the golden ratio and of the square root of 2 give uncorrelated sequences.
     let quasi_random = |row: u32, step: f64| (f64::from(row) * step).fract();
-    let row = |row| format!("{},{}\n", quasi_random(row, 0.618_034), u8::from(quasi_random(row, 0.414_214) < 0.3));
+    let row = |row| {
+        format!(
+            "{},{}\n",
+            quasi_random(row, 0.618_034),
+            u8::from(quasi_random(row, 0.414_214) < 0.3)
+        )
+    };
     let text = (0..2000).map(row).collect::<String>();
     let dataset = Dataset::read_csv(format!("x,y\n{text}").as_bytes(), &spec).unwrap();
     let parts = [0..1800, 1800..2000].map(|part| part.collect::<Vec<u32>>());

@@ -47,7 +47,10 @@ pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(config: &SuiteConfig<'
             }
         }
         let found = case.clipped_sum(&records, clip);
-        assert!(distance(&found, &expected) <= 1e-6 * norm(&expected), "the clipped sum must match the naive loop");
+        assert!(
+            distance(&found, &expected) <= 1e-6 * norm(&expected),
+            "the clipped sum must match the naive loop"
+        );
         assert!(
             distance(&found, &expected_unclipped) > 1e-3 * norm(&expected_unclipped),
             "clipping must change the sum"

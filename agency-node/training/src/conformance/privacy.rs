@@ -20,7 +20,8 @@ pub(super) fn no_contribution_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
         let initial = case.parameters.clone();
         for (trial, scale) in SCALES.iter().cycle().take(24).enumerate() {
             case.parameters = initial.iter().map(|v| v * scale).collect();
-            let feature_values: &[f32] = if trial % 2 == 0 { &EXTREME_VALUES } else { &MODERATE_VALUES };
+            let feature_values: &[f32] =
+                if trial % 2 == 0 { &EXTREME_VALUES } else { &MODERATE_VALUES };
             let mut records = case.random_records(12, 1.0, trial as u64);
             records.values.iter_mut().for_each(|v| *v = random.pick(feature_values));
             let clip = random.pick(&[1e-6, 0.3, 1.0, 1e5]);

@@ -79,7 +79,11 @@ pub(super) fn calls_are_pure(config: &SuiteConfig<'_>) {
         case.clipped_sum(&nan_records, 2.0);
         let original = case.parameters.clone();
         case.parameters.iter_mut().for_each(|p| *p *= -2.0);
-        assert_ne!(case.predict(&records), first.2, "different parameters must give different predictions");
+        assert_ne!(
+            case.predict(&records),
+            first.2,
+            "different parameters must give different predictions"
+        );
         case.parameters = original;
         for case in [&mut case, &mut other] {
             assert_eq!(case.clipped_sum(&records, 0.3), first.0);

@@ -79,7 +79,8 @@ pub(super) fn no_unit_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
             let clip = random.pick(&[1e-6, 0.3, 1.0, 1e5]);
             let mut records = case.random_records(length, random.pick(&[1.0, 1e4]), trial);
             if trial % 3 == 0 {
-                let feature_values = if trial % 2 == 0 { &EXTREME_VALUES[..] } else { &EXTREME_VALUES[..6] };
+                let feature_values =
+                    if trial % 2 == 0 { &EXTREME_VALUES[..] } else { &EXTREME_VALUES[..6] };
                 records.values.iter_mut().for_each(|v| *v = random.pick(feature_values));
             } else {
                 // Repeat one row with every label, so that the gradients nearly cancel.

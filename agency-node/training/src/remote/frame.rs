@@ -98,7 +98,10 @@ mod tests {
         for end in 1..stream.len() {
             assert!(read::<String>(&mut &stream[..end]).is_err(), "{end} bytes");
         }
-        assert!(read::<u32>(&mut stream.as_slice()).is_err(), "a header of the wrong type must be rejected");
+        assert!(
+            read::<u32>(&mut stream.as_slice()).is_err(),
+            "a header of the wrong type must be rejected"
+        );
         assert!(read::<String>(&mut &b"GET / HTTP/1.1\r\n"[..]).is_err());
         assert!(read_numbers::<f64>(&mut &[0u8; 64][..], 9).is_err());
         assert!(write(&mut stream, &"x".repeat(MAX_HEADER_BYTES), &[]).is_err());

@@ -68,7 +68,7 @@ impl FromStr for TrainerKind {
 
 /// Returns whether a model needs the separate libtorch trainer, [`PROGRAM`], instead of a built-in trainer.
 pub fn needs_libtorch_trainer(model: &ModelSpec) -> bool {
-    model.family().trained_by() == TrainedBy::Program
+    model.family().trained_by() == TrainedBy::Libtorch
 }
 
 /// Returns the model families that the libtorch trainer, [`PROGRAM`], trains on this machine, by the names used in
@@ -84,7 +84,7 @@ pub fn libtorch_families(kind: TrainerKind, device: Device) -> Vec<&'static str>
 /// Returns whether [`make_trainer`] is slow for a model, because it loads a base model or starts [`PROGRAM`].
 pub fn is_slow_to_open(model: &ModelSpec, device: Device) -> bool {
     match model.family().trained_by() {
-        TrainedBy::Texts(_) | TrainedBy::Program | TrainedBy::Transformers => true,
+        TrainedBy::Texts(_) | TrainedBy::Libtorch | TrainedBy::Transformers => true,
         TrainedBy::Images(_) => has_cuda(device),
         TrainedBy::Reference | TrainedBy::Cox(_) | TrainedBy::Trees(_) | TrainedBy::NoTrainer => {
             false
@@ -100,7 +100,7 @@ pub fn trainer_name(model: &ModelSpec) -> &'static str {
         TrainedBy::Trees(_) => "trees",
         TrainedBy::Images(_) => "images",
         TrainedBy::Texts(_) => "texts",
-        TrainedBy::Program => "torch",
+        TrainedBy::Libtorch => "torch",
         TrainedBy::Transformers => "transformers",
         TrainedBy::NoTrainer => "none",
     }
@@ -143,14 +143,14 @@ pub fn make_trainer(
             let threads = compute.threads_within_memory(bytes_per_thread(model, inputs, outputs));
             text_trainer(texts, inputs, outputs, assets, threads).map_err(|e| e.to_string())
         }
-        TrainedBy::Program if kind == TrainerKind::Reference => {
+        TrainedBy::Libtorch if kind == TrainerKind::Reference => {
             let family = model.family().name();
             Err(format!(
                 "the reference trainer does not support the model family {family:?}: that needs {PROGRAM}, which \
                  `trainer = \"auto\"` or `--trainer auto` allows"
             ))
         }
-        TrainedBy::Images(_) | TrainedBy::Texts(_) | TrainedBy::Program => {
+        TrainedBy::Images(_) | TrainedBy::Texts(_) | TrainedBy::Libtorch => {
             let trainer = RemoteTrainer::open(process(), model, inputs, outputs);
             Ok(Box::new(trainer.map_err(|e| e.to_string())?))
         }

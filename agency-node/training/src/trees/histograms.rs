@@ -129,11 +129,15 @@ impl<'a> HistogramSum<'a> {
             |values: &[f32]| values.iter().map(|v| f64::from(*v) * f64::from(*v)).sum::<f64>();
         let (histograms_per_record, width) = (self.layout.per_record() as f64, self.layout.width());
         let record_squared_norm = |index: usize| {
-            let leaf_squared_norm = sum_of_squares(&derivatives[index * 2 * outputs..][..2 * outputs]);
-            leaf_squared_norm + histograms_per_record
+            let leaf_squared_norm =
+                sum_of_squares(&derivatives[index * 2 * outputs..][..2 * outputs]);
+            leaf_squared_norm
+                + histograms_per_record
                     * if outputs > 1 {
                         sum_of_squares(&sketches[index * width..][..width])
-                    } else { leaf_squared_norm }
+                    } else {
+                        leaf_squared_norm
+                    }
         };
         let mut factors = Vec::with_capacity(rows.len());
         for unit in units {
@@ -194,8 +198,9 @@ impl<'a> HistogramSum<'a> {
     /// `[rows][projected gradients, mean curvature]`.
     fn sketches(&self, derivatives: &[f32]) -> Vec<f32> {
         let (outputs, mut all) = (self.target.outputs(), Vec::new());
-        for (gradients, curvatures) in
-            derivatives.chunks_exact(2 * outputs).map(|record_derivatives| record_derivatives.split_at(outputs))
+        for (gradients, curvatures) in derivatives
+            .chunks_exact(2 * outputs)
+            .map(|record_derivatives| record_derivatives.split_at(outputs))
         {
             let project = |row: &[f32]| row.iter().zip(gradients).map(|(a, b)| a * b).sum::<f32>();
             all.extend(self.sketch.chunks_exact(outputs).map(project));

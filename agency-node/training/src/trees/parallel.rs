@@ -20,7 +20,9 @@ pub(super) fn map_ranges<T: Send>(
     }
     std::thread::scope(|scope| {
         let compute = &compute;
-        let ranges = (0..units).step_by(units_per_thread).map(|from| from..(from + units_per_thread).min(units));
+        let ranges = (0..units)
+            .step_by(units_per_thread)
+            .map(|from| from..(from + units_per_thread).min(units));
         let parts: Vec<_> = ranges.map(|range| scope.spawn(move || compute(range))).collect();
         let results = parts.into_iter().map(|part| part.join());
         results

@@ -268,7 +268,8 @@ fn training_improves_on_the_baseline_hazard() {
         while let Some(operation) = job.plan().next(&state) {
             let clip = operation.clip_norm();
             let sum = if operation.operation.is_training() {
-                let sum = trainer.table_sum(&state.parameters, (&table, &normalisation), &units, clip);
+                let sum =
+                    trainer.table_sum(&state.parameters, (&table, &normalisation), &units, clip);
                 sum.unwrap().unwrap().sum
             } else {
                 trainer.table_counts(&table, &units, clip).unwrap().unwrap()
@@ -333,7 +334,10 @@ fn removing_a_unit_changes_the_sum_by_at_most_the_clip_norm() {
         }
         // A single record is never clipped, whatever its prediction.
         let batch = Batch::new(Rows::new(&inputs, 4).unwrap(), &labels).unwrap();
-        assert_eq!(trainer.clipped_gradient_sum(&parameters, &batch, planned_clip_norm).unwrap().unclipped, 300);
+        assert_eq!(
+            trainer.clipped_gradient_sum(&parameters, &batch, planned_clip_norm).unwrap().unclipped,
+            300
+        );
     }
 }
 

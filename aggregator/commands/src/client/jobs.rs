@@ -3,7 +3,7 @@
 use anyhow::bail;
 use tributary_control_plane::jobs::job_list::{JobFilter, JobMatches};
 use tributary_control_plane::jobs::status::JobStatus;
-use tributary_control_plane::jobs::{older_software, open_settings};
+use tributary_control_plane::jobs::{older_software, omitted_settings};
 use tributary_job::JobSpec;
 use tributary_wire::control::{
     ArrangeJob, Arrangement, CatalogueSearch, JobName, SubmissionReply, SubmitJob,
@@ -33,7 +33,7 @@ impl Client {
                 let (agency, dataset) = (offer.agency.as_str(), offer.dataset.as_str());
                 (agency.to_owned(), dataset.to_owned(), offer.declared_records)
             });
-            notes.extend(open_settings::choose_defaults(&mut resolved_spec, offered));
+            notes.extend(omitted_settings::choose_defaults(&mut resolved_spec, offered));
         }
         let parent_job =
             from_job.map(|job| JobName::parse("from_job", job.to_owned())).transpose()?;

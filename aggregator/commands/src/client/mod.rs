@@ -221,10 +221,11 @@ mod tests {
 
     #[test]
     fn only_unimplemented_status_is_explained_as_an_older_aggregator() {
-        let error_text = |status| explain_unsupported("knows no studies")(status).to_string();
+        let error_text =
+            |status| explain_unsupported("does not support studies")(status).to_string();
         let message =
             error_text(Status::unimplemented("there is no such call; which side is newer?"));
-        assert!(message.contains("knows no studies: its software is older"), "{message}");
+        assert!(message.contains("does not support studies: its software is older"), "{message}");
         assert!(error_text(Status::not_found("no job toy-1")).contains("no job toy-1"));
     }
 }

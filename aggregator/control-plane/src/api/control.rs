@@ -172,7 +172,8 @@ impl Control for ControlService {
         let cancelled_by =
             caller.member().map_or_else(|| "the operator".to_owned(), Member::to_string);
         let (required_owner, actor) = (caller.required_owner(), self.actor(&caller));
-        cancellation::cancel(&self.store, id.as_str(), &cancelled_by, required_owner, &actor).await?;
+        cancellation::cancel(&self.store, id.as_str(), &cancelled_by, required_owner, &actor)
+            .await?;
         Ok(Response::new(v1::CancelJobReply {}))
     }
 
@@ -202,8 +203,13 @@ impl Control for ControlService {
         let authority = authorities.serving().fingerprint();
         let actor = self.actor(&caller);
         let notes = admission::name_reuse_warnings(&self.store, &parsed.member).await?;
-        let token =
-            admission::issue_token(&self.store, authority, &parsed.member, parsed.valid_hours, &actor);
+        let token = admission::issue_token(
+            &self.store,
+            authority,
+            &parsed.member,
+            parsed.valid_hours,
+            &actor,
+        );
         let token = Zeroizing::new(token.await?.to_string());
         tracing::info!(%caller, member = %parsed.member, "a token was issued");
         Ok(Response::new(IssuedToken { token, notes }.into()))

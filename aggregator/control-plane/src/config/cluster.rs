@@ -49,7 +49,8 @@ mod tests {
 
     #[test]
     fn cluster_address_must_be_reachable_by_other_processes() {
-        let config_with = |address: &str| ClusterConfig { address: address.to_owned(), listen: None };
+        let config_with =
+            |address: &str| ClusterConfig { address: address.to_owned(), listen: None };
         for good in ["10.1.0.11:7444", "[fd00::1]:7444", "aggregator-0.internal:1"] {
             assert_eq!(config_with(good).check(true), Ok(()));
             assert!(config_with(good).check(false).unwrap_err().contains("PostgreSQL"));

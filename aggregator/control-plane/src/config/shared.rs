@@ -119,7 +119,9 @@ mod tests {
     /// Returns the conflict when process `b`, configured with `second`, joins the running process `a`.
     fn conflict(second: &str) -> Option<String> {
         let shared = |text| SharedSettings::new(&Config::parse(text).unwrap(), Path::new("/"));
-        shared(second).unwrap().conflict("b", &[("a".into(), shared(RUNNING_CONFIG).unwrap().to_json())])
+        shared(second)
+            .unwrap()
+            .conflict("b", &[("a".into(), shared(RUNNING_CONFIG).unwrap().to_json())])
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 pub use tributary_daemon::sign_in::SignOutMethod;
-use tributary_daemon::sign_in::{ProviderSettings, is_email_key, list_or_words, names_person};
+use tributary_daemon::sign_in::{ProviderSettings, is_email_key, list_or_words, matches_user};
 use tributary_transport::Role;
 
 /// Maximum certificate lifetime: one week, because the provider cannot revoke these certificates.
@@ -141,7 +141,7 @@ impl SignInConfig {
         let is_assigned = |role: &Role| {
             self.people
                 .iter()
-                .any(|(key, granted)| names_person(key, subject, email) && granted == role.as_str())
+                .any(|(key, granted)| matches_user(key, subject, email) && granted == role.as_str())
         };
         let by_groups = self.roles_of_groups(groups);
         Role::ALL.into_iter().filter(|role| by_groups.contains(role) || is_assigned(role)).collect()

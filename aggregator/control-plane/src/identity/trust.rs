@@ -375,6 +375,8 @@ mod tests {
         };
         assert!(!is_session_ended(15).await);
         assert_eq!(store.revoke_certificate("01", 20).await.unwrap(), 1);
-        assert!(is_session_ended(15).await && is_session_ended(20).await && !is_session_ended(21).await);
+        assert!(
+            is_session_ended(15).await && is_session_ended(20).await && !is_session_ended(21).await
+        );
     }
 }

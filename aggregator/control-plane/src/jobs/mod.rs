@@ -5,7 +5,7 @@ pub mod cancellation;
 pub mod job_list;
 pub mod job_names;
 pub mod older_software;
-pub mod open_settings;
+pub mod omitted_settings;
 pub mod queue;
 pub mod reasons;
 pub mod resource_estimate;

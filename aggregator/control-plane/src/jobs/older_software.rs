@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use tributary_job::{JobSpec, Manifest, Version};
 
 use crate::jobs::StoredJob;
-use crate::jobs::open_settings::short_list;
+use crate::jobs::omitted_settings::short_list;
 
 /// Limits the defaults to those that all of the job's agencies support. `versions` maps each agency to its newest
 /// manifest version. An agency without an entry has not connected yet and is assumed to be up to date.

@@ -229,8 +229,7 @@ impl JobStatus {
                     .insert(name.to_owned(), text.clone())
                     .filter(|current_text| *current_text != text);
                 fields.extend(
-                    current_text
-                        .map(|current_text| (current_text_field.to_owned(), current_text)),
+                    current_text.map(|current_text| (current_text_field.to_owned(), current_text)),
                 );
             }
         }

@@ -76,11 +76,13 @@ pub async fn archive(
             Err(why) => defect = Some(why),
         }
         let attendance = lineage::attendance_to_archive(store, job).await;
-        let (rounds, by_agency) = attendance.context("cannot determine the rounds in which each agency took part")?;
+        let (rounds, by_agency) =
+            attendance.context("cannot determine the rounds in which each agency took part")?;
         let to_ranges = |(agency, agency_rounds): (_, Vec<u32>)| {
             (agency, ArchiveSummary::compress_to_ranges(&agency_rounds))
         };
-        (summary.rounds, summary.attendance) = (rounds, by_agency.into_iter().map(to_ranges).collect());
+        (summary.rounds, summary.attendance) =
+            (rounds, by_agency.into_iter().map(to_ranges).collect());
     }
     let status =
         JobStatus { specification: Some(job.specification.clone()), ..JobStatus::from_job(job) };

@@ -50,7 +50,10 @@ pub async fn run(store: &Store, config: &Config, mailer: Option<Mailer>) -> Infa
 }
 
 /// Logs a failure unless the last pass failed too, and waits for the next pass.
-async fn log_first_failure_and_sleep(result: Result<(), impl std::fmt::Display>, has_failed: &mut bool) {
+async fn log_first_failure_and_sleep(
+    result: Result<(), impl std::fmt::Display>,
+    has_failed: &mut bool,
+) {
     if let (Err(error), false) = (&result, *has_failed) {
         tracing::warn!("notifications will be retried: {error}");
     }

@@ -72,6 +72,6 @@ fn charter_submitter(project: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests;
+mod isolation_tests;
 #[cfg(test)]
-mod walls_tests;
+mod tests;

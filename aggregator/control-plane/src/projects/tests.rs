@@ -86,7 +86,8 @@ async fn project_creation_is_idempotent_and_reports_invalid_fields() {
 async fn access_follows_membership_and_a_reused_name_inherits_none() {
     let (_dir, store) = store_with_flights().await;
     create(&store, "cardio", "").await.unwrap();
-    for (who, visible_count) in [(ADA, 1), ("operator/joe", 1), ("auditor/bob", 1), (EVE, 0), ("no name", 0)]
+    for (who, visible_count) in
+        [(ADA, 1), ("operator/joe", 1), ("auditor/bob", 1), (EVE, 0), ("no name", 0)]
     {
         assert_eq!(visible_project_names(&store, who).await.len(), visible_count, "{who}");
     }

@@ -3,7 +3,7 @@
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::query::QuerySpec;
 use tributary_sql::{Options, ParsedQuery};
-use tributary_statistics::{AnalysisQuestion, Schema};
+use tributary_statistics::{AnalysisQuery, Schema};
 
 use super::columns::Columns;
 use super::prepared::unknown_table_message;
@@ -47,7 +47,7 @@ impl Subject for ParsedQuery {
     }
 }
 
-impl Subject for AnalysisQuestion<'_> {
+impl Subject for AnalysisQuery<'_> {
     fn table(&self) -> &str {
         self.request.dataset()
     }
@@ -75,7 +75,7 @@ impl Subject for AnalysisQuestion<'_> {
 /// # Errors
 /// If no agency has a card of the dataset, or the analysis names an unknown column.
 pub fn analysis_schema(
-    question: &AnalysisQuestion<'_>,
+    question: &AnalysisQuery<'_>,
     catalogue: &[Entry],
 ) -> anyhow::Result<(Schema, Vec<String>)> {
     let table = question.request.dataset();
@@ -97,7 +97,7 @@ pub fn analysis_schema(
 /// Returns the SQL schema for the row filter, the schema for the analysis, and notes. A request for all columns gets
 /// those that every card has, so that no agency is left out for a column that was not explicitly requested.
 fn schemas(
-    question: &AnalysisQuestion<'_>,
+    question: &AnalysisQuery<'_>,
     cards: &[(&Entry, &DatasetCard)],
 ) -> anyhow::Result<(tributary_sql::Schema, Schema, Vec<String>)> {
     let columns = Columns::from_cards(cards.iter().map(|(_, card)| *card));

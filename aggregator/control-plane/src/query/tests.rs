@@ -105,7 +105,10 @@ fn outlier_card_neither_inflates_noise_nor_blocks_a_query() {
         &prepare("SELECT COUNT(*) FROM flights WHERE port = 'JFK'", &entries).unwrap(),
     );
     assert_eq!(filtered.agencies.len(), 7);
-    assert_eq!(filtered.query.unwrap().columns["port"], Column::Text { values: vec!["JFK".into()] });
+    assert_eq!(
+        filtered.query.unwrap().columns["port"],
+        Column::Text { values: vec!["JFK".into()] }
+    );
 }
 
 #[test]
@@ -191,8 +194,12 @@ fn one_cards_value_list_does_not_alter_the_others() {
         merged_column(&["'0.5', '1', '1.5'", "'0,5', '1', '1,5'", "'1'"]),
         Column::Number { min: 0.5, max: 1.5 }
     );
-    let mixed_spellings =
-        merged_column(&["'yes', 'no', 'unknown'", "'TRUE', 'FALSE', 'unknown'", "'1', '0', '9'", "'no'"]);
+    let mixed_spellings = merged_column(&[
+        "'yes', 'no', 'unknown'",
+        "'TRUE', 'FALSE', 'unknown'",
+        "'1', '0', '9'",
+        "'no'",
+    ]);
     assert!(values(mixed_spellings).starts_with(&["yes", "no", "unknown"].map(str::to_owned)));
 }
 
@@ -309,7 +316,10 @@ fn noise_multiplier_is_derived_from_the_target_accuracy() {
     };
     let (default_width, _) = half_width_and_multiplier(Noise::Multiplier(20.0));
     let (narrow_width, multiplier) = half_width_and_multiplier(Noise::Within(default_width / 2.0));
-    assert!(narrow_width <= default_width / 2.0 && narrow_width > 0.48 * default_width, "{narrow_width} {default_width}");
+    assert!(
+        narrow_width <= default_width / 2.0 && narrow_width > 0.48 * default_width,
+        "{narrow_width} {default_width}"
+    );
     assert!(multiplier.to_string().len() <= 4, "{multiplier} must be rounded to three digits");
     let error =
         PreparedQuery::new(None, None, &parsed, &entries, None, Noise::Within(0.001)).unwrap_err();

@@ -79,7 +79,12 @@ pub fn needs_study(entry: &Entry) -> bool {
 }
 
 /// Builds one search result. `entries` are the dataset's catalogue entries, one per agency.
-fn dataset_section(name: &str, entries: &[&Entry], words: &str, user_studies: &[StudyStatus]) -> Section {
+fn dataset_section(
+    name: &str,
+    entries: &[&Entry],
+    words: &str,
+    user_studies: &[StudyStatus],
+) -> Section {
     let records =
         entries.iter().fold(0, |sum: u64, entry| sum.saturating_add(entry.report.declared_records));
     let agencies = match entries.len() {
@@ -113,10 +118,9 @@ fn dataset_section(name: &str, entries: &[&Entry], words: &str, user_studies: &[
     let published = || entries.iter().filter_map(|e| Some((e.report.agency.as_str(), e.limits()?)));
     let summaries =
         group_by_key(published().map(|(agency, policy)| (limits::summary(&policy), agency)));
-    let remaining_budgets = group_by_key(
-        published()
-            .filter_map(|(agency, policy)| Some((limits::describe_remaining_budget(&policy)?, agency))),
-    );
+    let remaining_budgets = group_by_key(published().filter_map(|(agency, policy)| {
+        Some((limits::describe_remaining_budget(&policy)?, agency))
+    }));
     for (label, groups) in [("limits", summaries), ("remaining", remaining_budgets)] {
         facts.extend(groups.iter().take(MAX_TITLES).map(|group| (label, with_agencies(group))));
         if groups.len() > MAX_TITLES {

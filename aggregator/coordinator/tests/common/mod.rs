@@ -395,7 +395,8 @@ impl Federation {
             match effect {
                 Effect::Persist(mut update) => {
                     // Copy the blobs out of scratch space, as a real store would.
-                    for blob in update.certified.iter_mut().flat_map(|c| [&mut c.sum, &mut c.state]) {
+                    for blob in update.certified.iter_mut().flat_map(|c| [&mut c.sum, &mut c.state])
+                    {
                         let bytes = std::mem::take(blob).to_vec().unwrap();
                         blob.push_bytes(bytes);
                     }

@@ -110,7 +110,8 @@ pub fn covering_study<'a>(
             return true;
         }
         let person_column = form.person.trim();
-        let person = (!person_column.is_empty()).then(|| Person { column: person_column.to_owned(), records: 1 });
+        let person = (!person_column.is_empty())
+            .then(|| Person { column: person_column.to_owned(), records: 1 });
         let noise = Noise::Multiplier(DEFAULT_NOISE);
         let prepared = PreparedQuery::new(None, Some(status), &parsed, entries, person, noise);
         let job = prepared.and_then(|prepared| prepared.job(&prepared.connected_agencies()));
@@ -246,7 +247,8 @@ impl QueryBackend for Backend<'_> {
             submission::check_queue_quota(&portal.store, &submitter).await?;
         }
         let queued =
-            submission::submit(&portal.store, spec, None, &submitter, &self.visitor.actor()?).await?;
+            submission::submit(&portal.store, spec, None, &submitter, &self.visitor.actor()?)
+                .await?;
         portal.submitted.notify_one();
         Ok(queued.id)
     }
@@ -269,7 +271,8 @@ async fn find_open_job(
 ) -> Result<Option<String>, OperationError> {
     let jobs = tributary_control_plane::jobs::job_list::list_jobs(view).await?;
     let is_open = |state| matches!(state, JobState::Waiting | JobState::Training);
-    let mut own = jobs.into_iter().rev().filter(|job| job.name == name && job.submitter == submitter);
+    let mut own =
+        jobs.into_iter().rev().filter(|job| job.name == name && job.submitter == submitter);
     Ok(own.find(|job| is_open(job.state)).map(|job| job.id))
 }
 

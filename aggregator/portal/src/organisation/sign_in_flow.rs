@@ -46,7 +46,8 @@ pub async fn begin(
     let has_signed_out = organisation.signed_out.read(&headers).is_some();
     let provider_url =
         organisation.sign_in.provider.begin(Secret::new(cookie.reveal()), has_signed_out).await;
-    let provider_url = provider_url.map_err(|refusal| refusal_page(&organisation, &refusal, None, next))?;
+    let provider_url =
+        provider_url.map_err(|refusal| refusal_page(&organisation, &refusal, None, next))?;
     Ok(organisation.pending_sign_in.set(
         cookie.reveal(),
         SIGN_IN_TIMEOUT_SECONDS,
@@ -81,8 +82,7 @@ pub async fn callback(
         };
     let settings = organisation.sign_in.settings();
     let service = Actor::new(visitor.portal.identity.clone(), SERVICE);
-    let user =
-        people::sign_in_user(&visitor.portal.store, settings, &claims, role, &service).await;
+    let user = people::sign_in_user(&visitor.portal.store, settings, &claims, role, &service).await;
     // Even a refused sign-in can reveal that a user has lost groups, so end the jobs and studies that depended on
     // them.
     membership::end_lost_work(&visitor.portal.store, Some(settings), &service).await;

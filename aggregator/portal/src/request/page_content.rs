@@ -114,7 +114,10 @@ mod tests {
             ErrorPage::from(StoreError::Server { database, cause, error }).0.main.into_string()
         };
         let outage_page = page(FailureCause::Unreachable);
-        assert!(outage_page.contains("are stalled") && !outage_page.contains("db.example"), "{outage_page}");
+        assert!(
+            outage_page.contains("are stalled") && !outage_page.contains("db.example"),
+            "{outage_page}"
+        );
         assert!(!page(FailureCause::Operation).contains("are stalled"));
     }
 }

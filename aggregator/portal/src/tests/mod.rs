@@ -1,6 +1,7 @@
 //! HTTP tests of the portal: access rules, sign-in and sign-out, and HTML escaping.
 
-mod drawings;
+mod charts;
+mod fixture;
 mod groups;
 mod notifications;
 mod operations;
@@ -8,7 +9,6 @@ mod overview;
 mod projects;
 mod queries;
 mod releases;
-mod scene;
 mod studies;
 mod training;
 
@@ -54,11 +54,11 @@ impl Site {
     async fn start(settings: &str) -> Self {
         let key = Arc::new(Identity::generate().unwrap());
         let (folder, store) = store_with_agency(&key).await;
-        scene::offer(&store, "nih", card_with_title(&key, SCRIPT)).await;
-        scene::enrol_other_agencies(&store).await;
-        let answered_query = scene::store_answered_query(&store, &key).await;
+        fixture::offer(&store, "nih", card_with_title(&key, SCRIPT)).await;
+        fixture::enrol_other_agencies(&store).await;
+        let answered_query = fixture::store_answered_query(&store, &key).await;
         let actor = Actor::new(key.clone(), "test");
-        let study = scene::study(&store, &actor).await;
+        let study = fixture::study(&store, &actor).await;
         add_started_job(&store, "over", JobState::Done).await;
         add_started_job(&store, "runs", JobState::Training).await;
         add_queued_job(&store, "waits").await;

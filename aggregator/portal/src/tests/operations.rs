@@ -24,7 +24,7 @@ async fn enrol(store: &Store, agency: &str, seed: u8, ends_at: i64, lifetime: i6
         renewed_from: None,
         ends_at,
     };
-    let key = scene::key(seed).verifying_key().0;
+    let key = fixture::key(seed).verifying_key().0;
     store
         .enrol(&[seed; 32], Some(&key), &certificate, ends_at - lifetime * SECONDS_PER_DAY)
         .await

@@ -104,7 +104,7 @@ async fn no_page_reveals_a_project_to_a_non_member() {
         }
     }
     // Lists, a job that waits for a hidden job, and a repeated query.
-    let ask = pages::queries::ask::form_url(scene::SQL) + "&project=none";
+    let ask = pages::queries::ask::form_url(fixture::SQL) + "&project=none";
     for address in ["/jobs", "/jobs?words=toy", "/jobs/open", "/studies", "/projects", &ask] {
         let page = site.get(address, &eve).await;
         assert!(
@@ -137,7 +137,7 @@ async fn home_page_lists_a_project_until_its_agencies_join() {
 async fn members_queries_and_studies_default_to_their_project() {
     let (site, _) = site_with_project().await;
     let ada = site.sign_in(ADA).await;
-    let query_url = pages::queries::ask::form_url(scene::SQL);
+    let query_url = pages::queries::ask::form_url(fixture::SQL);
     assert!(site.get(&query_url, &ada).await.contains("The query runs in project cardio"));
     let submitted = site.post("/ask", &ada, query_url.split_once('?').unwrap().1).await;
     let job = header(&submitted, "location").strip_prefix("/answers/").unwrap();
@@ -309,7 +309,8 @@ fn pages_and_calls_never_bypass_the_view() {
         let other = ["View::unrestricted", "Store::"].into_iter().find(|word| code.contains(word));
         calls.next().or(other).map(str::to_owned)
     };
-    for code in ["portal.store.jobs().await", "view.store().job(id)", "View::unrestricted(&store)"] {
+    for code in ["portal.store.jobs().await", "view.store().job(id)", "View::unrestricted(&store)"]
+    {
         assert!(find_bypass(code).is_some(), "{code}");
     }
     let (root, mut found) = (Path::new(env!("CARGO_MANIFEST_DIR")), Vec::new());

@@ -3,7 +3,7 @@
 use tributary_sql::show;
 use tributary_store::Commit;
 
-use super::scene::SQL;
+use super::fixture::SQL;
 use super::*;
 use crate::fixtures::catalogue::card_in_seconds;
 use crate::pages::queries::ask::form_url;
@@ -153,7 +153,7 @@ async fn agencies_with_another_unit_are_named_before_and_beside_the_answer() {
     let answer_url = format!("/answers/{}", site.answered_query);
     let warning = "cards it is s at cdc; min at doe, ed, hud, nih, va";
     assert!(!site.get(&answer_url, &ada).await.contains(warning));
-    scene::offer(&site.store, "cdc", card_in_seconds(&scene::key(2), "cdc")).await;
+    fixture::offer(&site.store, "cdc", card_in_seconds(&fixture::key(2), "cdc")).await;
     let file = format!("{answer_url}/answer.json");
     for path in [&form_url(COUNT), &answer_url, &file] {
         let page = site.get(path, &ada).await;

@@ -239,6 +239,10 @@ async fn a_submission_needs_the_role_and_the_token_of_its_session() {
         let fields = [("token", token.as_bytes()), ("job", job.as_bytes())];
         assert_eq!(status(&site.multipart("/train/submit", cookie, &fields).await), code);
     }
-    assert_eq!(status(&site.post("/train/submit", &ada, "job=x").await), 403, "a form that is not multipart must be refused");
+    assert_eq!(
+        status(&site.post("/train/submit", &ada, "job=x").await),
+        403,
+        "a form that is not multipart must be refused"
+    );
     assert_eq!(site.job_count().await, before);
 }

@@ -39,7 +39,8 @@ impl Member {
     ) -> anyhow::Result<Self> {
         let (mut relay, mut listener) = (None, None);
         if let Some(settings) = &config.cluster {
-            let address = settings.listen.map_or(settings.address.clone(), |address| address.to_string());
+            let address =
+                settings.listen.map_or(settings.address.clone(), |address| address.to_string());
             listener = Some(TcpListener::bind(&address).await.map_err(|error| {
                 let advice = tributary_daemon::machine::listen_advice(&error);
                 anyhow::anyhow!(
@@ -50,8 +51,10 @@ impl Member {
         }
         let store = dir.store().await?;
         let (cluster, describe) = joining::join(dir, config, &store, trust).await?;
-        let (this_process, lease_cluster, lease_store) = (describe(), cluster.clone(), store.clone());
-        let lease = tokio::spawn(async move { lease_cluster.keep_lease(&lease_store, describe).await });
+        let (this_process, lease_cluster, lease_store) =
+            (describe(), cluster.clone(), store.clone());
+        let lease =
+            tokio::spawn(async move { lease_cluster.keep_lease(&lease_store, describe).await });
         Ok(Self { cluster, relay, listener, process: this_process, store, lease })
     }
 

@@ -93,8 +93,10 @@ impl Hub {
         let agencies = self.store.agencies().await?;
         let enrolled = agencies.iter().find(|enrolled| enrolled.name == agency);
         let Some(enrolled) = enrolled else { anyhow::bail!("the agency is not enrolled") };
-        let (agency_and_dataset, key) = ((agency, dataset.as_str()), VerifyingKey(enrolled.signing_key));
-        catalogue::verify_card(agency_and_dataset, &key, &card, &signature).map_err(anyhow::Error::msg)?;
+        let (agency_and_dataset, key) =
+            ((agency, dataset.as_str()), VerifyingKey(enrolled.signing_key));
+        catalogue::verify_card(agency_and_dataset, &key, &card, &signature)
+            .map_err(anyhow::Error::msg)?;
         let hash = card_digest(&card).0;
         let card = SignedCard { text: String::from_utf8(card)?, signature };
         let is_stored = self.store.put_card(agency, dataset.as_str(), &hash, &card).await?;

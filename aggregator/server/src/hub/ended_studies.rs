@@ -62,7 +62,9 @@ impl Hub {
             }
             for (agency, session) in &self.sessions {
                 let agency_knows_study = known.is_known_to(agency);
-                if !agency_knows_study || known.delivery.notified_sessions.get(agency) == Some(&session.id) {
+                if !agency_knows_study
+                    || known.delivery.notified_sessions.get(agency) == Some(&session.id)
+                {
                     continue;
                 }
                 let end = StudyOffer { ended: Some(reason.clone()), ..known.offer.clone() };

@@ -22,13 +22,13 @@ mod ended_studies;
 mod jobs;
 mod ledger_heads;
 mod limits;
+mod ownership;
 mod presence;
 mod project_membership;
 mod query_order;
 mod queue;
 mod schedule;
 mod sessions;
-mod sharing;
 mod studies;
 mod waiting;
 mod withdrawals;
@@ -79,7 +79,7 @@ pub struct Hub {
     /// A deadlock whose jobs have been offered again, to see whether it is real.
     suspected_deadlock: Option<jobs::SuspectedDeadlock>,
     /// Cluster state; `None` with SQLite, which has a single process.
-    sharing: Option<sharing::ClusterJobs>,
+    sharing: Option<ownership::ClusterJobs>,
     turns: Turns,
     query_order: query_order::QueryOrder,
     /// When offers were last repeated to busy agencies.

@@ -79,7 +79,11 @@ impl Hub {
         match event {
             FromSession::Opened { id, agency, address, hello, frames, close_guard } => {
                 return self
-                    .open_session(&agency, &address, Session { id, hello, frames, _close_guard: close_guard })
+                    .open_session(
+                        &agency,
+                        &address,
+                        Session { id, hello, frames, _close_guard: close_guard },
+                    )
                     .await;
             }
             FromSession::Frame { id, agency, frame } if self.is_current(&agency, id) => {

@@ -7,10 +7,10 @@
 mod clock;
 mod effects;
 pub(crate) mod messages;
-mod opening;
 mod refusals;
 pub(crate) mod scratch;
 mod sources;
+mod startup;
 pub(crate) mod storing;
 
 use std::collections::{HashMap, HashSet};
@@ -63,7 +63,7 @@ pub(crate) async fn run(
     mut commands: mpsc::UnboundedReceiver<Command>,
     view: watch::Sender<View>,
 ) -> anyhow::Result<Exit> {
-    let opened = opening::create_runner(id, start_mode, context, &view).await;
+    let opened = startup::create_runner(id, start_mode, context, &view).await;
     let Some(mut job) = opened? else { return Ok(Exit::Ended(HashSet::new())) };
     // Startup counts as the first command.
     let (mut handled, mut affects_turn) = (1, true);

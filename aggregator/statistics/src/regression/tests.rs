@@ -154,7 +154,7 @@ fn syntax_error_position_is_relative_to_the_text_of_the_where_option() {
     let request: RegressArgs = parse(&["time ~ arm"]).unwrap();
     // `parse` appends the table's name, which becomes the value of `--person`.
     let options: crate::Options = parse(&["--where", "time > 1 AND )", "--person"]).unwrap();
-    let error = crate::AnalysisQuestion::new(&request, &options).err().unwrap();
+    let error = crate::AnalysisQuery::new(&request, &options).err().unwrap();
     assert!(format!("{error:#}").starts_with("--where: line 1, column 14:"), "{error:#}");
 }
 

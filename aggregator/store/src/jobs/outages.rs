@@ -10,7 +10,7 @@ use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 use crate::sql::{map_rows, query};
-use crate::values::objects::{new_folder_name, object_name};
+use crate::values::objects::{object_name, random_name};
 
 /// Timeout of the small test write that checks whether the object store is available.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -117,7 +117,7 @@ impl Store {
     /// `None` if there is no object store.
     pub async fn object_store_problem(&self) -> Option<StoreError> {
         let objects = self.objects.as_ref()?;
-        let bytes = new_folder_name().ok()?.into_bytes();
+        let bytes = random_name().ok()?.into_bytes();
         let name = object_name(&bytes);
         let timed_out = |_| {
             let problem = format!(

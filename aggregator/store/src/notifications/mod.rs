@@ -231,7 +231,10 @@ mod tests {
                 "the code was issued for another address"
             );
             store.put_address_code(ADA, "b@x.example", Some([2; 32])).await.unwrap();
-            assert!(!store.confirm_address(ADA, [2; 32], 500).await.unwrap(), "the code has expired");
+            assert!(
+                !store.confirm_address(ADA, [2; 32], 500).await.unwrap(),
+                "the code has expired"
+            );
             assert!(store.confirm_address(ADA, [2; 32], 0).await.unwrap());
             store.put_wants_mail(ADA, false).await.unwrap();
             let setting = store.mail_setting(ADA).await.unwrap();

@@ -171,7 +171,7 @@ async fn schema_of_a_newer_version_is_refused() {
 async fn non_database_file_is_rejected_and_left_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.db");
-    std::fs::write(&path, b"something of somebody's that is not a database at all").unwrap();
+    std::fs::write(&path, b"the contents of an unrelated file that is not a database").unwrap();
     assert!(Store::open(&path).await.is_err());
     assert!(std::fs::read(&path).unwrap().starts_with(b"something"));
 }

@@ -4,7 +4,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 
-use crate::metrics::{MetricSet, bytes_gauge_value};
+use crate::metrics::{MetricSet, gauge_value};
 
 type Labels = Vec<(&'static str, String)>;
 
@@ -49,7 +49,7 @@ impl FollowMetrics {
 
 impl TargetMetrics {
     pub(super) fn set_pending(&self, entries: u64) {
-        self.0.pending.get_or_create(&self.1).set(bytes_gauge_value(Some(entries)));
+        self.0.pending.get_or_create(&self.1).set(gauge_value(Some(entries)));
     }
 
     pub(super) fn count_dropped(&self, entries: u64) {

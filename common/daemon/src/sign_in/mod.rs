@@ -28,7 +28,7 @@ pub use self::claims::Claims;
 pub use self::refusal::Refusal;
 pub use self::secret::Secret;
 pub use self::settings::{
-    ProviderSettings, SignOutMethod, is_email_key, list_or_words, names_person, subject_key,
+    ProviderSettings, SignOutMethod, is_email_key, list_or_words, matches_user, subject_key,
 };
 
 /// Path that starts a sign-in, relative to the site's URL.

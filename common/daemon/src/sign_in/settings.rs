@@ -107,7 +107,7 @@ pub fn is_email_key(key: &str) -> bool {
 
 /// Whether the user identifier `key` from the settings matches a user's subject or email address. `email` must be
 /// verified or empty.
-pub fn names_person(key: &str, subject: &str, email: &str) -> bool {
+pub fn matches_user(key: &str, subject: &str, email: &str) -> bool {
     if is_email_key(key) {
         key.eq_ignore_ascii_case(email)
     } else {

@@ -24,7 +24,8 @@ impl Cookie {
     pub fn read<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
         let cookies = lines.flat_map(|line| line.split(';'));
-        cookies.filter_map(|cookie| cookie.trim().strip_prefix(&self.name))
+        cookies
+            .filter_map(|cookie| cookie.trim().strip_prefix(&self.name))
             .find_map(|rest| rest.strip_prefix('='))
     }
 

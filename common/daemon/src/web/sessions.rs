@@ -63,7 +63,10 @@ impl<T: Clone + Send> Sessions<T> {
     /// Creates an empty session store. `is_secure` means that browsers connect only over TLS, which may end at a proxy.
     /// Sites on one host need different cookie names, because cookies are not scoped by port.
     pub fn new(cookie_name: &str, is_secure: bool) -> Self {
-        Self { cookie: Cookie::new(cookie_name, "Strict", is_secure), by_secret_hash: Mutex::default() }
+        Self {
+            cookie: Cookie::new(cookie_name, "Strict", is_secure),
+            by_secret_hash: Mutex::default(),
+        }
     }
 
     /// Returns the session that a request's cookie identifies.
@@ -138,7 +141,10 @@ impl<T: Clone + Send> Sessions<T> {
     fn find_at(&self, headers: &HeaderMap, now: Instant) -> Option<Session<T>> {
         let key = hash(self.cookie.read(headers)?);
         let sessions = self.lock();
-        sessions.get(&key).filter(|stored| stored.expires_at > now).map(|stored| stored.session.clone())
+        sessions
+            .get(&key)
+            .filter(|stored| stored.expires_at > now)
+            .map(|stored| stored.session.clone())
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], StoredSession<T>>> {
@@ -275,10 +281,18 @@ mod tests {
             ("text/plain", valid_body, StatusCode::FORBIDDEN),
             (content_type, "a".repeat(MAX_BODY_BYTES + 1), StatusCode::PAYLOAD_TOO_LARGE),
         ] {
-            assert_eq!(ada.check(form(content_type, body)).await.err(), Some(expected_status), "{content_type}");
+            assert_eq!(
+                ada.check(form(content_type, body)).await.err(),
+                Some(expected_status),
+                "{content_type}"
+            );
         }
-        let long_form =
-            || form(content_type, format!("words={}&token={}", "a".repeat(MAX_BODY_BYTES), ada.form_token));
+        let long_form = || {
+            form(
+                content_type,
+                format!("words={}&token={}", "a".repeat(MAX_BODY_BYTES), ada.form_token),
+            )
+        };
         assert_eq!(ada.check(long_form()).await.err(), Some(StatusCode::PAYLOAD_TOO_LARGE));
         assert!(ada.check_up_to(2 * MAX_BODY_BYTES, long_form()).await.is_ok());
     }

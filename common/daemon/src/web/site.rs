@@ -20,8 +20,12 @@ pub fn check_site(
     address: Option<&str>,
 ) -> Result<(), String> {
     match tls_files {
-        (true, false) => return Err("key: missing; it is required when `certificate` is set".into()),
-        (false, true) => return Err("certificate: missing; it is required when `key` is set".into()),
+        (true, false) => {
+            return Err("key: missing; it is required when `certificate` is set".into());
+        }
+        (false, true) => {
+            return Err("certificate: missing; it is required when `key` is set".into());
+        }
         (false, false) if !listen.ip().is_loopback() => {
             return Err(format!(
                 "listen: {listen} can be reached from other machines: give `certificate` and `key`, or listen on \

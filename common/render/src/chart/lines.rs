@@ -44,7 +44,9 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
         }
     }
     series.truncate(MAX_PANELS * COLOURS);
-    series.iter_mut().for_each(|series_points| series_points.sort_by_key(|point| point.position.rank));
+    series
+        .iter_mut()
+        .for_each(|series_points| series_points.sort_by_key(|point| point.position.rank));
     let points = || series.iter().flatten();
     let mut x_positions: Vec<(f64, &str)> =
         points().map(|point| (point.position.at, &*point.mark.group)).collect();

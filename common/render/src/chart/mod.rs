@@ -191,7 +191,9 @@ impl Mark {
 
     /// Returns the position and value, if the mark belongs on a line.
     fn point(&self) -> Option<(AxisPosition, f64)> {
-        self.position.filter(|position| position.at.abs() < MAX_MAGNITUDE).zip(self.plottable_value())
+        self.position
+            .filter(|position| position.at.abs() < MAX_MAGNITUDE)
+            .zip(self.plottable_value())
     }
 
     fn describe(&self) -> String {

@@ -137,7 +137,10 @@ fn reference_lines_are_labelled_and_clipped_points_listed() {
     assert!(wide.contains("Not drawn: day 0: 0.1.") && wide.contains(">20</text>"), "{wide}");
     let (reference_y, dot_y) =
         (attribute_values(wide, "class=\"bound", "y1"), attribute_values(wide, "<circle", "cy"));
-    assert!(dot_y.len() == 2 && dot_y[1] == reference_y[0] && dot_y[0] > reference_y[0], "{dot_y:?}, {reference_y:?}");
+    assert!(
+        dot_y.len() == 2 && dot_y[1] == reference_y[0] && dot_y[0] > reference_y[0],
+        "{dot_y:?}, {reference_y:?}"
+    );
 }
 
 #[test]

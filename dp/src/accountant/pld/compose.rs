@@ -43,7 +43,8 @@ pub(super) fn epsilon(uses: &Uses, direction: Direction, delta: f64) -> Result<f
     let theta = coarse.saddle_point(delta);
     let [_, mean, variance] = coarse.cumulant(theta);
     // Choose the fine grid's step for a relative error of about `GRID_ERROR`, within the limit of `MAX_POINTS`.
-    let target_step_squared = 12.0 * GRID_ERROR * mean.abs().max(1e-2) / ((theta + 1.0) * total_releases);
+    let target_step_squared =
+        12.0 * GRID_ERROR * mean.abs().max(1e-2) / ((theta + 1.0) * total_releases);
     let min_step =
         max_loss_range.max(2.0 * WINDOW_STD_DEVIATIONS * variance.sqrt()) * 4.0 / MAX_POINTS;
     let step = target_step_squared.sqrt().min(max_loss_range / 64.0).max(min_step);

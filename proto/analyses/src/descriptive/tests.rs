@@ -92,7 +92,10 @@ fn no_unit_needs_clipping_and_the_worst_has_norm_one() {
             method.title()
         );
         for row in &rows {
-            assert!(squared_norm(row) < 1.0 + 1e-12 && squared_norm(&row.repeat(9)) < 1.0 + 1e-12, "{row:?}");
+            assert!(
+                squared_norm(row) < 1.0 + 1e-12 && squared_norm(&row.repeat(9)) < 1.0 + 1e-12,
+                "{row:?}"
+            );
         }
         assert!(squared_norm(&rows.concat()) <= 1.0);
     }

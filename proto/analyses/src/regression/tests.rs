@@ -254,9 +254,9 @@ fn arbitrary_sums_cause_no_panic() {
         let (model, context) = (model(family, &["x", "z"]), context(is_exact, None));
         let rows = table(&draw_rows(family, 30, &mut random), 1);
         let honest = publish(&model, &context, &rows, f64::from(!is_exact), &mut random);
-        for (corrupt_round, scale) in
-            (0..7).flat_map(|corrupt_round| [0.0, 1e3, 1e300, f64::NAN].map(|scale| (corrupt_round, scale)))
-        {
+        for (corrupt_round, scale) in (0..7).flat_map(|corrupt_round| {
+            [0.0, 1e3, 1e300, f64::NAN].map(|scale| (corrupt_round, scale))
+        }) {
             let mut sums = honest.clone();
             sums[corrupt_round]
                 .values

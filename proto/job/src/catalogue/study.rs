@@ -117,7 +117,11 @@ impl Study {
             "asked",
             "is filled in by the program: leave it out",
         );
-        collected_mistakes.require(!study.charter, "charter", "is reserved for the program: leave it out");
+        collected_mistakes.require(
+            !study.charter,
+            "charter",
+            "is reserved for the program: leave it out",
+        );
         let study = Self { asked, ..study };
         study.collect_mistakes(&mut collected_mistakes);
         CardError::ensure_none("study", collected_mistakes)?;
@@ -173,7 +177,8 @@ impl Study {
                 let disease = other.strip_prefix("disease:")?;
                 let number = disease.strip_prefix("MONDO:")?;
                 let is_all_digits = number.bytes().all(|byte| byte.is_ascii_digit());
-                ((1..=10).contains(&number.len()) && is_all_digits).then_some(Research::Disease(disease))
+                ((1..=10).contains(&number.len()) && is_all_digits)
+                    .then_some(Research::Disease(disease))
             }
         }
     }

@@ -97,9 +97,11 @@ fn with_positive([first, second]: [&str; 2], index: usize) -> Target {
 
 /// Infers from the wording of the values and the column name which value is the event, or returns `None` if unclear.
 fn infer_event_index(column: &str, [first, second]: [&str; 2]) -> Option<usize> {
-    let yes_index = [means_yes(first, second), means_yes(second, first)].iter().position(|is_yes| *is_yes);
+    let yes_index =
+        [means_yes(first, second), means_yes(second, first)].iter().position(|is_yes| *is_yes);
     let scores = [first, second].map(event_score);
-    let has_outcome_word = |value: &str| split_words(value).iter().any(|word| word_score(word) != 0);
+    let has_outcome_word =
+        |value: &str| split_words(value).iter().any(|word| word_score(word) != 0);
     if yes_index.is_some() && !has_outcome_word(first) && !has_outcome_word(second) {
         // In a column called "censored" or "alive", 1 usually means no event, but data sets differ.
         let words = split_words(column);

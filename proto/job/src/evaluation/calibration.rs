@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::interval::z_score;
 
 /// Maximum number of groups in a calibration curve.
-pub const CURVE_GROUPS: usize = 10;
+pub const CURVE_BINS: usize = 10;
 
 /// A mean prediction may differ from the observed mean by this share of [`Mean::new`]'s scale.
 const MEAN_TOLERANCE: f64 = 0.15;

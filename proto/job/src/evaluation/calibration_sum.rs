@@ -6,7 +6,7 @@
 use super::LOSS_CAP;
 use super::bins::Bins;
 use super::calibration::{
-    CURVE_GROUPS, Calibration, Comparison, LossComparison, Mean, PredictionKind,
+    CURVE_BINS, Calibration, Comparison, LossComparison, Mean, PredictionKind,
 };
 use super::counts::Counts;
 use super::interval::{SumProperties, z_score};
@@ -100,10 +100,10 @@ fn compare(bins: &[Bin], source: &SumProperties) -> Comparison {
 
 /// Merges neighbouring bins into groups of about equal size whose counts clearly exceed their noise.
 fn curve(bins: &[Bin], source: &SumProperties, total: f64) -> Vec<Comparison> {
-    // `share` is the required size as a fraction of the nominal group size, `total / CURVE_GROUPS`.
+    // `share` is the required size as a fraction of the nominal group size, `total / CURVE_BINS`.
     let is_enough = |records: f64, bins: usize, share: f64| {
         let noise = source.sigma * (2.0 * bins as f64).sqrt();
-        records >= (share * total / CURVE_GROUPS as f64).max(MIN_SIGNAL_TO_NOISE * noise).max(1.0)
+        records >= (share * total / CURVE_BINS as f64).max(MIN_SIGNAL_TO_NOISE * noise).max(1.0)
     };
     let (mut groups, mut start, mut records, mut remaining) = (Vec::new(), 0, 0.0, total);
     for (end, bin) in (1..).zip(bins) {

@@ -28,9 +28,7 @@ use crate::spec::{DataSpec, JobSpec, SpecError, require};
 use crate::version::Version;
 
 pub use bins::Bins;
-pub use calibration::{
-    CURVE_GROUPS, Calibration, Comparison, LossComparison, Mean, PredictionKind,
-};
+pub use calibration::{CURVE_BINS, Calibration, Comparison, LossComparison, Mean, PredictionKind};
 pub(crate) use interval::z_score_with;
 pub use interval::{EvaluationMetrics, Interval, SumProperties, optimism, z_score};
 pub use keep::Keep;

@@ -26,7 +26,11 @@ impl Family for Mlp {
     fn validate(&self) -> Result<(), SpecError> {
         let within_limits =
             self.hidden.len() <= 8 && self.hidden.iter().all(|w| (1..=65_536).contains(w));
-        require(within_limits, "model.hidden", "must have at most 8 layers of 1 to 65,536 units each")
+        require(
+            within_limits,
+            "model.hidden",
+            "must have at most 8 layers of 1 to 65,536 units each",
+        )
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {

@@ -79,7 +79,7 @@ pub enum TrainedBy<'a> {
     /// The pure Rust tree trainer.
     Trees(&'a Trees),
     /// The libtorch trainer, `tributary-trainer`.
-    Program,
+    Libtorch,
     /// The transformers trainer, a Python program.
     Transformers,
     /// There is nothing to train.

@@ -93,7 +93,13 @@ impl Plan {
         let periodic = self.evaluation().filter(|_| self.rules.is_some());
         let evaluation_sum_len = periodic.map_or(0, |evaluation| evaluation.vector_len as usize);
         let (parameters, sum_lengths) = (self.layout.total(), self.stored_sum_lengths());
-        ModelState::decode(bytes, parameters, self.numeric_features, evaluation_sum_len, &sum_lengths)
+        ModelState::decode(
+            bytes,
+            parameters,
+            self.numeric_features,
+            evaluation_sum_len,
+            &sum_lengths,
+        )
     }
 }
 

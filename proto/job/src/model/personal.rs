@@ -158,7 +158,8 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     }
     let has_shared =
         Personal::new(&full, entries).is_some_and(|personal| personal.shared.total() > 0);
-    let problem = "selects every tensor: nothing would be shared, and every agency would train alone";
+    let problem =
+        "selects every tensor: nothing would be shared, and every agency would train alone";
     require(has_shared, FIELD, problem)
 }
 

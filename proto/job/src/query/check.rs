@@ -53,7 +53,11 @@ impl QuerySpec {
         let noise_is_valid =
             (0.1..=1e6).contains(&self.noise_multiplier) || self.is_exact_analysis();
         errors.require(noise_is_valid, "noise_multiplier", "must be between 0.1 and 1e6");
-        errors.require(self.columns.len() <= MAX_COLUMNS, "columns", "a query may read at most 64 columns");
+        errors.require(
+            self.columns.len() <= MAX_COLUMNS,
+            "columns",
+            "a query may read at most 64 columns",
+        );
         for (name, column) in &self.columns {
             errors.check(column.validate(name));
         }
@@ -68,7 +72,8 @@ impl QuerySpec {
         let measures: usize = self.tables.iter().map(|tally| tally.measures().count()).sum();
         // Stop here, because the remaining checks would be slow on so large a query.
         if conditions > MAX_CONDITIONS || measures > MAX_MEASURES {
-            let problem = "the query has more than 1,000 conditions, or more than 1,000 sums per row";
+            let problem =
+                "the query has more than 1,000 conditions, or more than 1,000 sums per row";
             errors.report("tables", problem);
             return errors.into_result();
         }
@@ -77,7 +82,11 @@ impl QuerySpec {
             errors.check(self.check_analysis(analysis));
             return errors.into_result();
         }
-        errors.require(self.groups.len() <= MAX_GROUPS, "groups", "a query may have at most 4 grouping keys");
+        errors.require(
+            self.groups.len() <= MAX_GROUPS,
+            "groups",
+            "a query may have at most 4 grouping keys",
+        );
         for (index, key) in self.groups.iter().enumerate() {
             errors.check(key.validate(&format!("groups.{index}"), &self.columns));
         }
@@ -105,7 +114,11 @@ impl QuerySpec {
     fn check_answer(&self, layout: &Layout) -> Result<(), SpecError> {
         let (mut errors, answer) = (Mistakes::default(), &self.answer);
         let column_count_is_valid = (1..=MAX_OUTPUTS).contains(&answer.columns.len());
-        errors.require(column_count_is_valid, "answer.columns", "an answer must have between 1 and 64 columns");
+        errors.require(
+            column_count_is_valid,
+            "answer.columns",
+            "an answer must have between 1 and 64 columns",
+        );
         let formulas = answer.columns.iter().map(|output| &output.formula);
         let formulas = formulas.chain(answer.order.iter().map(|order| &order.formula));
         let formulas: Vec<&Formula> =
@@ -134,7 +147,8 @@ impl QuerySpec {
             let problem = "a formula is too deep, or reads a sum that no table has";
             errors.report("answer", problem);
         }
-        let depth_is_valid = answer.having.as_ref().is_none_or(|having| having.depth() <= MAX_DEPTH);
+        let depth_is_valid =
+            answer.having.as_ref().is_none_or(|having| having.depth() <= MAX_DEPTH);
         errors.require(depth_is_valid, "answer.having", "may be nested at most 20 levels deep");
         errors.into_result()
     }

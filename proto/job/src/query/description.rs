@@ -263,9 +263,13 @@ mod tests {
                 QuerySpec { person: Some(person_with_limit(records)), ..spec() }.describe_query();
             assert!(description.last().unwrap().contains(expected_text), "{description:?}");
         }
-        let descriptions = [1, 5].map(|records| person_with_limit(records).describe(Version::NEWEST));
+        let descriptions =
+            [1, 5].map(|records| person_with_limit(records).describe(Version::NEWEST));
         let expected = ["1 row of each person counts, ", "5 rows of each person count at most, "];
-        assert_eq!(descriptions, expected.map(|description| format!("{description}drawn at random")));
+        assert_eq!(
+            descriptions,
+            expected.map(|description| format!("{description}drawn at random"))
+        );
         // Under older manifest versions, it is unknown how each agency selected a person's rows.
         assert!(!person_with_limit(1).describe(Version::WITH_HEADROOM).contains("random"));
     }

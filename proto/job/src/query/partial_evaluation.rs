@@ -123,7 +123,8 @@ impl PossibleTruths {
         let may_be_true_or_unknown = |one: Self| one.yes | one.unknown;
         Self {
             no: self.no | other.no,
-            unknown: (self.unknown & may_be_true_or_unknown(other)) | (other.unknown & may_be_true_or_unknown(self)),
+            unknown: (self.unknown & may_be_true_or_unknown(other))
+                | (other.unknown & may_be_true_or_unknown(self)),
             yes: self.yes & other.yes,
         }
     }

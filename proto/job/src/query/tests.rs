@@ -58,7 +58,10 @@ fn query_round_trips_through_canonical_json() {
         assert_eq!(back, spec);
         assert_eq!(canonical_json(&back).unwrap(), text);
         let with_unknown_field = text.replacen('{', "{\"more\":1,", 1);
-        assert!(serde_json::from_str::<QuerySpec>(&with_unknown_field).is_err(), "unknown fields are refused");
+        assert!(
+            serde_json::from_str::<QuerySpec>(&with_unknown_field).is_err(),
+            "unknown fields are refused"
+        );
     }
 }
 
@@ -89,14 +92,17 @@ fn validation_reports_all_errors_together() {
     ] {
         assert!(all.contains(part), "{part}: {all}");
     }
-    let compare_text_with_number = || Filter::Compare { column: "port".into(), is: Comparison::Less, to: 3.0 };
+    let compare_text_with_number =
+        || Filter::Compare { column: "port".into(), is: Comparison::Less, to: 3.0 };
     let bands = |width| Key::Bands { column: "x".into(), width, first: 0, count: 40, times: 1.0 };
     for (part, found) in [
         ("texts with numbers", problems(&|spec| spec.filter = Some(compare_text_with_number()))),
         (
             "20 levels",
             problems(&|spec| {
-                spec.filter = Some((0..30).fold(compare_text_with_number(), |all, _| Filter::Not(Box::new(all))));
+                spec.filter = Some(
+                    (0..30).fold(compare_text_with_number(), |all, _| Filter::Not(Box::new(all))),
+                );
             }),
         ),
         (

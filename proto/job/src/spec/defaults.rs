@@ -6,7 +6,7 @@
 use toml::de::DeTable;
 
 use super::derived_defaults::{
-    CLIP_NORM, DefaultSettings, OpenSettings, PLACEHOLDER_RECORDS, SAMPLING_RATE,
+    CLIP_NORM, DefaultSettings, OmittedSettings, PLACEHOLDER_RECORDS, SAMPLING_RATE,
 };
 use super::{JobSpec, ModelSpec, SecureAggregationSpec};
 
@@ -27,8 +27,8 @@ impl<'a> ExplicitKeys<'a> {
     }
 
     /// Returns the omitted settings whose defaults depend on the model and the record counts.
-    pub(super) fn omitted_settings(&self, model: &ModelSpec) -> OpenSettings {
-        OpenSettings::from_model(model, |section, key| self.lacks(section, key))
+    pub(super) fn omitted_settings(&self, model: &ModelSpec) -> OmittedSettings {
+        OmittedSettings::from_model(model, |section, key| self.lacks(section, key))
     }
 }
 
@@ -49,7 +49,7 @@ pub(super) fn fill(spec: &mut JobSpec, given: &ExplicitKeys<'_>) {
         let defaults = DefaultSettings { clip_norm, sampling_rate, ..DefaultSettings::PLACEHOLDER };
         return given.omitted_settings(&spec.model).fill_privacy(privacy, &defaults);
     }
-    spec.open = OpenSettings::from_job(spec, |section, key| given.lacks(section, key));
+    spec.open = OmittedSettings::from_job(spec, |section, key| given.lacks(section, key));
     spec.fill_open(PLACEHOLDER_RECORDS.saturating_mul(agencies as u64));
 }
 

@@ -81,7 +81,7 @@ fn policies_name_every_family_that_needs_the_trainer_program() {
     for (text, ..) in MISSPELLINGS {
         let model = JobSpec::from_toml(text).unwrap().model;
         let (word, trained_by) = (model.policy_name(), model.family().trained_by());
-        let needed = trained_by == TrainedBy::Program;
+        let needed = trained_by == TrainedBy::Libtorch;
         assert_eq!(LIBTORCH_FAMILIES.contains(&word), needed, "{model:?}");
         let with_device = matches!(trained_by, TrainedBy::Images(_) | TrainedBy::Texts(_));
         assert_eq!(CUDA_FAMILIES.contains(&word), with_device, "{model:?}");
@@ -166,7 +166,11 @@ fn encoder_without_a_label_needs_valid_masking_settings() {
         "",
         "model.masking: is missing: without a label an encoder predicts masked",
     );
-    assert_message("masking = 0.15", "masking = 0.6", "model.masking: 0.6: must be between 0.01 and 0.5");
+    assert_message(
+        "masking = 0.15",
+        "masking = 0.6",
+        "model.masking: 0.6: must be between 0.01 and 0.5",
+    );
     assert_message(
         "masked = true",
         "",

@@ -12,11 +12,11 @@ mod family_tests;
 mod feature;
 mod groups;
 mod label;
+mod parsing;
 mod person;
 mod privacy;
 mod prompt;
-mod question;
-mod reading;
+mod query_job;
 mod reads;
 mod scale;
 mod secure_aggregation;
@@ -47,13 +47,13 @@ pub use data::{
     BoundsFrom, DEFAULT_RECORDS_PER_PERSON, DataSpec, MAX_INPUTS, MAX_NAME_BYTES,
     MAX_RECORDS_PER_PERSON,
 };
-pub use derived_defaults::{OpenSettings, PLACEHOLDER_RECORDS};
+pub use derived_defaults::{OmittedSettings, PLACEHOLDER_RECORDS};
 pub use feature::{FeatureSpec, Scaling, Transform};
 pub use groups::GroupSpec;
 pub use label::{LabelSpec, LabelValues, MAX_CLASSES};
 pub use privacy::{AdaptiveClip, PrivacyMode, PrivacySpec};
 pub use prompt::PromptPart;
-pub use question::DEFAULT_QUERY_SURVIVORS;
+pub use query_job::DEFAULT_QUERY_SURVIVORS;
 pub use reads::ColumnRead;
 pub(crate) use reads::numbered;
 pub use scale::Scale;
@@ -95,7 +95,7 @@ pub struct JobSpec {
     pub model: ModelSpec,
     /// Rounds and the server's optimiser. Defaults are derived from the model, epsilon and the declared records.
     #[serde(default, skip_serializing_if = "is_default")]
-    #[schemars(default = "training::follows", !skip_serializing_if)]
+    #[schemars(default = "training::no_schema_default", !skip_serializing_if)]
     pub training: TrainingSpec,
     /// Privacy mode and its parameters.
     pub privacy: PrivacySpec,
@@ -130,7 +130,7 @@ pub struct JobSpec {
     /// The settings that the file omits, which [`JobSpec::resolve_defaults`] chooses.
     #[serde(skip)]
     #[schemars(skip)]
-    pub open: OpenSettings,
+    pub open: OmittedSettings,
 }
 
 impl JobSpec {

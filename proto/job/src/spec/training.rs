@@ -15,18 +15,18 @@ use crate::serde_defaults::is_default;
 pub struct TrainingSpec {
     /// Number of training rounds, each with one secure sum. The default depends on the model, epsilon and the declared
     /// records.
-    #[schemars(default = "follows")]
+    #[schemars(default = "no_schema_default")]
     pub rounds: u32,
     /// Number of final rounds that recalibrate the model instead of training it. They fit a scale and a shift of its
     /// scores, so that predicted probabilities or values are correct on average, and have the same privacy cost as
     /// other rounds. The default is an eighth of `rounds` (3 to 12) in a private job that has a label and omits
     /// `privacy.clip_norm`, and otherwise 0. Needs manifest version 13.
     #[serde(skip_serializing_if = "is_default")]
-    #[schemars(default = "follows")]
+    #[schemars(default = "no_schema_default")]
     pub calibration_rounds: u32,
     /// Learning rate of the first round. The default depends on the model, epsilon and the declared records. If the job
     /// sets no optimiser setting at all, the optimiser is chosen in the same way.
-    #[schemars(default = "follows")]
+    #[schemars(default = "no_schema_default")]
     pub learning_rate: f32,
     /// Learning rate of the last round; linear in between. Defaults to `learning_rate`.
     pub final_learning_rate: Option<f32>,
@@ -194,6 +194,6 @@ impl LocalSpec {
 }
 
 /// The schema default of derived settings, so that the settings reference shows none.
-pub(super) fn follows() -> Option<u32> {
+pub(super) fn no_schema_default() -> Option<u32> {
     None
 }

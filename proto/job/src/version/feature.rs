@@ -18,7 +18,7 @@ pub(crate) struct Feature {
 pub(super) const QUERIES: Feature = Feature {
     is_used_by: JobSpec::is_query,
     field: "query",
-    name: "questions",
+    name: "queries",
     outdated_message: "the installed version cannot answer queries",
 };
 
@@ -39,13 +39,13 @@ pub(super) const STUDIES: Feature = Feature {
 pub(super) const GROUPS: Feature = Feature {
     is_used_by: JobSpec::names_groups,
     field: "data.groups",
-    name: "groups of people",
+    name: "groups for fairness checks",
     outdated_message: "the installed version cannot compare groups of people",
 };
 
 pub(super) const NETWORKS: Feature = Feature {
     is_used_by: |spec| spec.model.family().custom_network().is_some(),
     field: "model.family",
-    name: "networks that a job brings",
+    name: "custom networks",
     outdated_message: "the installed version cannot train custom networks",
 };

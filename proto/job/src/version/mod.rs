@@ -362,7 +362,7 @@ mod tests {
         assert!(Version::outdated_message(spec).contains("groups"));
         let older = crate::Manifest { version: 6, ..fair.manifest().clone() };
         let error = older.validate().unwrap_err().to_string();
-        assert!(error.contains("version 6 of the manifest knows no groups"), "{error}");
+        assert!(error.contains("version 6 of the manifest does not support groups"), "{error}");
         let plain = JobSpec::from_toml(JOB).unwrap();
         assert_eq!(Version::known_for(&plain, &[1000; 5], false, 10), Version::FRESH);
     }
@@ -390,7 +390,7 @@ mod tests {
         assert!(Version::outdated_message(spec).contains("custom networks"));
         let older = crate::Manifest { version: 7, ..job.manifest().clone() };
         let error = older.validate().unwrap_err().to_string();
-        let wanted = "model.family: version 7 of the manifest knows no networks that a job brings";
+        let wanted = "model.family: version 7 of the manifest does not support custom networks";
         assert!(error.contains(wanted), "{error}");
     }
 }

@@ -119,7 +119,7 @@ mod tests {
             "the installed version does not support projects"
         );
         let older = crate::Manifest { version: 11, ..job.manifest().clone() };
-        assert!(older.validate().unwrap_err().to_string().contains("knows no projects"));
+        assert!(older.validate().unwrap_err().to_string().contains("does not support projects"));
         // Only a job of the same project may continue training the project's model.
         let other = plain.spec().clone().in_project("other").unwrap();
         for next in [plain.spec(), &other] {
@@ -141,9 +141,9 @@ mod tests {
         let positive = "positive = \"1\", negative = \"0\"";
         assert!(JOB.contains(positive));
         for (label, message) in [
-            ("min = 0, max = 9", "knows no labels that are numbers or counts"),
-            ("counts = true, max = 9", "knows no labels that are numbers or counts"),
-            ("positive = \"1\", class_weights = { 1 = 3 }", "knows no class weights"),
+            ("min = 0, max = 9", "does not support labels that are numbers or counts"),
+            ("counts = true, max = 9", "does not support labels that are numbers or counts"),
+            ("positive = \"1\", class_weights = { 1 = 3 }", "does not support class weights"),
         ] {
             let job = crate::plan::tests::job(&JOB.replace(positive, label));
             let spec = job.spec();

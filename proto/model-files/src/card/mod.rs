@@ -9,7 +9,7 @@ mod base;
 pub mod calibration;
 mod difference;
 pub mod fairness;
-mod figures;
+mod metrics;
 mod regression;
 mod text;
 
@@ -32,7 +32,7 @@ pub use base::Base;
 pub use calibration::CardCalibration;
 pub use difference::first_difference;
 pub use fairness::Fairness;
-pub use figures::{Figure, Quality};
+pub use metrics::{Figure, Quality};
 
 /// Format identifier and version. Version 1 has the same fields in [`Wording::Legacy`].
 pub const FORMAT: &str = "tributary-model-card/2";
@@ -229,7 +229,7 @@ impl ModelCard {
                 choice: text::describe_choice(plan, &choice, wording),
                 from_job: manifest.start.as_ref().map(|start| start.job.clone()),
             },
-            quality: figures::quality((job, state), &choice, &evaluations),
+            quality: metrics::quality((job, state), &choice, &evaluations),
             calibration: CardCalibration::new((job, state), &choice, &sums),
             evaluations,
             fairness: Fairness::for_card(job, state),

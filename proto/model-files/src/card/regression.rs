@@ -3,7 +3,7 @@
 use tributary_job::evaluation::{EvaluationMetrics, Interval, RegressionMetrics};
 use tributary_job::{JobSpec, LabelRange, ModelState, Wording};
 
-use super::figures::{Figure, figure};
+use super::metrics::{Figure, figure};
 use crate::legacy;
 
 /// Converts an evaluation to the label's unit. Empty for other label types or if noise hides the result.

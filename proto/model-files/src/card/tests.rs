@@ -136,7 +136,8 @@ fn numeric_targets_report_squared_error_and_no_accuracy() {
     let model = "family = \"graph\"\ntarget = \"features\"\ninputs = [{ shape = [1, 1] }]\n\
                  steps = [{ op = \"linear\", x = 0, weight = \"w\" }]\n\
                  tensors = [{ name = \"w\", shape = [1, 1], initial = { fill = 0.5 } }]";
-    let with_cost_feature = "max = 10.0 }, { kind = \"numeric\", column = \"cost\", min = 0.0, max = 9.0 }]";
+    let with_cost_feature =
+        "max = 10.0 }, { kind = \"numeric\", column = \"cost\", min = 0.0, max = 9.0 }]";
     let text = JOB
         .replace("label = { column = \"y\", positive = \"1\", negative = \"0\" }\n", "")
         .replace("max = 10.0 }]", with_cost_feature)

@@ -6,7 +6,7 @@ use tributary_job::evaluation::{EvaluationMetrics, Interval, Keep, SQUARED_ERROR
 use tributary_job::{EvaluationPoint, ModelSelection, Plan, Wording};
 use tributary_render::{Section, Table, Text, escape_markdown};
 
-use super::figures::nats_to_bits;
+use super::metrics::nats_to_bits;
 use super::{CardCalibration, Figure, JSON, ModelCard, Origin, Quality};
 use crate::legacy;
 

@@ -40,7 +40,12 @@ pub(super) fn document(
     })
 }
 
-fn component(lineage: &Lineage, card: &ModelCard, model_sha256: &str, datasets: &[String]) -> Value {
+fn component(
+    lineage: &Lineage,
+    card: &ModelCard,
+    model_sha256: &str,
+    datasets: &[String],
+) -> Value {
     let ancestors = lineage.jobs().skip(1).map(|job| {
         json!({
             "type": "machine-learning-model",

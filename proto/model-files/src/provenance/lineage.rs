@@ -86,7 +86,7 @@ pub struct DatasetUse {
 
 impl Lineage {
     /// Builds a job's lineage from its certified rounds with their survivors, the source statements (oldest first) and
-    /// the withdrawal dates by agency. `model_rounds` is the result of [`Self::rounds_seen`], and `predecessor` is the
+    /// the withdrawal dates by agency. `model_rounds` is the result of [`Self::contributing_rounds`], and `predecessor` is the
     /// lineage of the job that this one continues.
     ///
     /// # Errors
@@ -166,7 +166,7 @@ impl Lineage {
     /// Returns the number of certified rounds that contributed to the released parameters. Later evaluation rounds, and
     /// rounds after the best model, do not count.
     #[must_use]
-    pub fn rounds_seen(job: &Job, state: &ModelState) -> u32 {
+    pub fn contributing_rounds(job: &Job, state: &ModelState) -> u32 {
         let sums = state.evaluations.as_ref().map_or(&[][..], |evaluations| &evaluations.sums[..]);
         job.plan().contributing_rounds(state.completed, sums)
     }

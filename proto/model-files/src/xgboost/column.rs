@@ -174,7 +174,9 @@ mod tests {
 
     #[test]
     fn values_that_fit_f32_keep_their_bins_without_encoding() {
-        for (min, max, steps_per_unit) in [(2019.0, 2021.0, 1.0), (1e7, 1e7 + 30.0, 1.0), (0.0, 1.4, 10.0)] {
+        for (min, max, steps_per_unit) in
+            [(2019.0, 2021.0, 1.0), (1e7, 1e7 + 30.0, 1.0), (0.0, 1.4, 10.0)]
+        {
             let column = &Column::all(&spec(&[("x", min, max)]), Inputs::AsInTable)[0];
             for cell in (-2..40).map(|at| min + f64::from(at) / steps_per_unit) {
                 assert!(is_in_its_bin(column, cell, cell as f32), "{cell}");

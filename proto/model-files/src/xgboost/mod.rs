@@ -119,8 +119,11 @@ fn write_trees(
         let (tree, weight) = (Tree::new(splits, leaves, context), forest.weight(round));
         for output in 0..outputs {
             // The intercept is folded into the first tree of each output.
-            let intercept =
-                if round == 0 { output_offset + output_scale * forest.intercepts()[output] } else { 0.0 };
+            let intercept = if round == 0 {
+                output_offset + output_scale * forest.intercepts()[output]
+            } else {
+                0.0
+            };
             let value = |leaf: usize| {
                 leaves
                     .get(leaf * outputs + output)

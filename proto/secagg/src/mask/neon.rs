@@ -57,7 +57,10 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
 
 #[inline]
 #[target_feature(enable = "neon")]
-fn add_or_subtract<L: Lane, const MINUS: bool>(lanes: uint8x16_t, stream: uint8x16_t) -> uint8x16_t {
+fn add_or_subtract<L: Lane, const MINUS: bool>(
+    lanes: uint8x16_t,
+    stream: uint8x16_t,
+) -> uint8x16_t {
     if L::BYTES == 2 {
         let (lanes, stream) = (vreinterpretq_u16_u8(lanes), vreinterpretq_u16_u8(stream));
         let sum = if MINUS { vsubq_u16(lanes, stream) } else { vaddq_u16(lanes, stream) };

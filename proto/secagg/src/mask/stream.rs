@@ -72,7 +72,8 @@ impl Stream {
         let group_bytes = size_of::<Group>() as u128;
         let start = first * L::BYTES as u128;
         // `first` is below 2^65, so the group index is below 2^58 and fits into a u64.
-        let (mut group_index, offset) = ((start / group_bytes) as u64, (start % group_bytes) as usize);
+        let (mut group_index, offset) =
+            ((start / group_bytes) as u64, (start % group_bytes) as usize);
         let mut rest = bytes;
         if offset > 0 {
             let length = rest.len().min(size_of::<Group>() - offset);

@@ -106,7 +106,12 @@ impl Spool {
         copy(&self.memory_tail, first.saturating_sub(self.bytes_on_medium()), into)
     }
 
-    fn read_segment(&self, start: usize, expected_checksum: u64, into: &mut [u8]) -> io::Result<()> {
+    fn read_segment(
+        &self,
+        start: usize,
+        expected_checksum: u64,
+        into: &mut [u8],
+    ) -> io::Result<()> {
         self.access_at(start, |medium| medium.read_exact(into))?;
         let mismatch_error = || {
             io::Error::new(

@@ -8,7 +8,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
 use crate::common;
-mod lies;
+mod attacks;
 mod mixed;
 mod python;
 mod rust_node;
@@ -16,8 +16,8 @@ mod rust_node;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
+use attacks::{LIES, Lie, SETUP_LIES, VICTIM};
 use common::{sends, state_of, words};
-use lies::{LIES, Lie, SETUP_LIES, VICTIM};
 use mixed::{Hook, MixedCluster, Script};
 use python::{folder, program, python};
 use rust_node::Plan;

@@ -7,8 +7,8 @@
 
 #[path = "../common/mod.rs"]
 mod common;
-mod looking;
 mod record;
+mod scanning_allocator;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -17,9 +17,9 @@ use std::marker::PhantomData;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Prk};
 use common::{Cluster, sends};
-use looking::count_unwiped;
 use rand_chacha::rand_core::RngCore as _;
 use record::record;
+use scanning_allocator::count_unwiped;
 use tributary_secagg::mask::{self, MaskKey, Sign};
 use tributary_secagg::messages::{
     RevealedEscrowShare, RevealedSelfShare, ShareParcel, UnmaskShares,

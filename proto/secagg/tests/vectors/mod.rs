@@ -426,10 +426,17 @@ fn known_answers() {
         std::fs::write(&path, found).unwrap();
         return;
     }
-    let known = std::fs::read_to_string(&path).expect("set TRIBUTARY_REGENERATE=1 to create the vector file");
+    let known = std::fs::read_to_string(&path)
+        .expect("set TRIBUTARY_REGENERATE=1 to create the vector file");
     for (line, (known, found)) in known.lines().zip(found.lines()).enumerate() {
         let start = |text: &str| text.chars().take(200).collect::<String>();
-        assert!(known == found, "line {}: got {}, expected {}", line + 1, start(found), start(known));
+        assert!(
+            known == found,
+            "line {}: got {}, expected {}",
+            line + 1,
+            start(found),
+            start(known)
+        );
     }
     assert_eq!(known.lines().count(), found.lines().count());
 }

@@ -369,7 +369,10 @@ fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
         ),
         ("a wrong share", bad_share(&holder_ready, &relay, &wrong_shares)),
         ("a right share", bad_share(&holder_ready, &relay, &shares)),
-        ("a share of a relay that was not accepted", bad_share(&holder_ready, &altered, &wrong_shares)),
+        (
+            "a share of a relay that was not accepted",
+            bad_share(&holder_ready, &altered, &wrong_shares),
+        ),
         ("a wrong share of a framed holder", bad_share(&holder_ready, &framing, &shares)),
         ("a ready of another", bad_share(&ready, &relay, &wrong_shares)),
         ("a wrong share of its own", own_share(&holder_commit, &wrong_own)),

@@ -133,7 +133,8 @@ mod tests {
                 let tables = data.load(&agencies, spec).unwrap();
                 let positions = person_positions(&tables, &[0, 1]).unwrap();
                 let silos: Vec<&Dataset> = tables.silos.iter().map(|(_, data)| data).collect();
-                let (mut training_people, mut validation_people) = (BTreeSet::new(), BTreeSet::new());
+                let (mut training_people, mut validation_people) =
+                    (BTreeSet::new(), BTreeSet::new());
                 for parts in split(&silos, positions.as_deref(), BaselineModels::Best) {
                     training_people.extend(parts.0.iter().map(|row| row % people));
                     validation_people.extend(parts.1.iter().map(|row| row % people));

@@ -8,7 +8,7 @@ mod events;
 
 use tributary_data::Dataset;
 use tributary_job::evaluation::{
-    CURVE_GROUPS, Calibration, Comparison, LossComparison, Mean, PredictionKind, z_score,
+    CURVE_BINS, Calibration, Comparison, LossComparison, Mean, PredictionKind, z_score,
 };
 use tributary_job::spec::LabelValues;
 use tributary_job::{JobSpec, Normalisation};
@@ -94,7 +94,12 @@ pub fn measure(
         }
         LabelValues::NextToken => return None,
     };
-    Some(Calibration::new(kind, LossComparison { model: model_loss, constant: constant_loss, margin: 0.0 }, means, curve))
+    Some(Calibration::new(
+        kind,
+        LossComparison { model: model_loss, constant: constant_loss, margin: 0.0 },
+        means,
+        curve,
+    ))
 }
 
 impl Comparer {
@@ -149,11 +154,13 @@ impl Comparer {
     /// share a bin.
     fn curve(self, mut pairs: Vec<Pair>) -> Vec<Comparison> {
         pairs.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then(a.1.total_cmp(&b.1)));
-        let bins = (pairs.len() / MIN_RECORDS_PER_BIN).clamp(1, CURVE_GROUPS);
+        let bins = (pairs.len() / MIN_RECORDS_PER_BIN).clamp(1, CURVE_BINS);
         let (mut curve, mut start) = (Vec::new(), 0);
         for bin in 1..=bins {
-            let largest_prediction = (bin * pairs.len() / bins).checked_sub(1).map(|index| pairs[index].0);
-            let end = pairs.partition_point(|(predicted, _)| Some(*predicted) <= largest_prediction);
+            let largest_prediction =
+                (bin * pairs.len() / bins).checked_sub(1).map(|index| pairs[index].0);
+            let end =
+                pairs.partition_point(|(predicted, _)| Some(*predicted) <= largest_prediction);
             if end > start {
                 curve.push(self.compare(&pairs[start..end]));
                 start = end;

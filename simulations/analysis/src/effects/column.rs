@@ -55,7 +55,8 @@ pub(super) fn columns<'a>(model: &ModelSpec, spec: &'a DataSpec) -> Option<Vec<C
                 }
                 FeatureSpec::Category { values, .. } => (Kind::Category(values), values.len()),
             };
-            let (name, inputs, column_index) = (name.into_owned(), start..start + width, columns.len());
+            let (name, inputs, column_index) =
+                (name.into_owned(), start..start + width, columns.len());
             columns.push(Column { name, inputs, index: column_index, kind });
             start += width;
         }
@@ -154,8 +155,12 @@ mod tests {
         };
         assert_eq!(grid(vec![3.0, 1.0, 3.0, 2.0]), [1.0, 2.0, 3.0]);
         let uniform_grid = grid((0..1000).map(|n| n as f32).collect());
-        assert_eq!((uniform_grid.len(), uniform_grid[0], uniform_grid[19]), (MAX_POINTS, 25.0, 975.0));
-        let mostly_zero_grid = grid((0..1000).map(|n| if n < 970 { 0.0 } else { n as f32 }).collect());
+        assert_eq!(
+            (uniform_grid.len(), uniform_grid[0], uniform_grid[19]),
+            (MAX_POINTS, 25.0, 975.0)
+        );
+        let mostly_zero_grid =
+            grid((0..1000).map(|n| if n < 970 { 0.0 } else { n as f32 }).collect());
         assert!(mostly_zero_grid.len() > 10, "{mostly_zero_grid:?}");
     }
 

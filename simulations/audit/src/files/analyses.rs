@@ -12,7 +12,7 @@ use tributary_job::analyses::Table;
 use tributary_job::{JobSpec, Plan};
 use tributary_sql::{DELTA, Kind};
 use tributary_statistics::{
-    AnalysisQuestion, Options, RegressArgs, Request, SurvivalArgs, SynthesizeArgs, Table1Args,
+    AnalysisQuery, Options, RegressArgs, Request, SurvivalArgs, SynthesizeArgs, Table1Args,
 };
 
 use super::{MIN_PLANTED_SHIFT, PooledVariance};
@@ -136,7 +136,7 @@ fn compile<R: clap::Args + Request>(
     let columns = tributary_sql::Schema::new(columns.map(|(name, kind)| (name.to_owned(), kind)));
     let names: Vec<String> = (0..AGENCIES).map(|agency| format!("agency{agency}")).collect();
     let question =
-        AnalysisQuestion::new(&line.request, &line.options).map_err(SimulationError::settings)?;
+        AnalysisQuery::new(&line.request, &line.options).map_err(SimulationError::settings)?;
     let sizes = names.iter().map(|name| (name.clone(), u64::from(ROWS))).collect();
     let (schema, _) = question.schema(&columns, sizes).map_err(SimulationError::settings)?;
     let (query, _) = question.compile(&columns, &schema).map_err(SimulationError::settings)?;

@@ -160,13 +160,15 @@ impl PooledVariance {
     fn add(&mut self, moments: &Moments, planned_sigma: f64) {
         let (variance, degrees_of_freedom) = moments.variance();
         if degrees_of_freedom > 0.0 {
-            self.weighted_ratio_sum += variance / (planned_sigma * planned_sigma) * degrees_of_freedom;
+            self.weighted_ratio_sum +=
+                variance / (planned_sigma * planned_sigma) * degrees_of_freedom;
             self.degrees_of_freedom += degrees_of_freedom;
         }
     }
 
     fn check(&self) -> Check {
-        let tolerance = normal_critical_value(SIGNIFICANCE_PER_CHECK) * (2.0 / self.degrees_of_freedom).sqrt();
+        let tolerance =
+            normal_critical_value(SIGNIFICANCE_PER_CHECK) * (2.0 / self.degrees_of_freedom).sqrt();
         Check::within(
             "planted.noise",
             (self.weighted_ratio_sum / self.degrees_of_freedom).sqrt(),

@@ -5,8 +5,8 @@ use tributary_job::draft::Target;
 use tributary_value::matching::canonical_key;
 
 use tributary_federation::error::SimulationError;
-use tributary_federation::tables::own_tables::TableFile;
 use tributary_federation::tables::text_table::TextTable;
+use tributary_federation::tables::user_tables::TableFile;
 
 /// Returns the durations of all rows with the positive label. The list is empty unless the target is binary.
 ///

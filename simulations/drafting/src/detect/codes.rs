@@ -149,7 +149,8 @@ pub(crate) fn may_be_codes(column: &Column) -> bool {
         numbers.iter().all(|(number, _)| (number * scale - (number * scale).round()).abs() < 1e-6)
     };
     let Some(scale) = [1.0, 10.0, 100.0].into_iter().find(gives_integers) else { return false };
-    let mut scaled_values: Vec<f64> = numbers.iter().map(|(number, _)| (number * scale).round()).collect();
+    let mut scaled_values: Vec<f64> =
+        numbers.iter().map(|(number, _)| (number * scale).round()).collect();
     scaled_values.sort_unstable_by(f64::total_cmp);
     let mut gaps: Vec<f64> = scaled_values.windows(2).map(|pair| pair[1] - pair[0]).collect();
     let is_round = 2 * gaps.iter().filter(|gap| *gap % 5.0 == 0.0).count() > gaps.len();

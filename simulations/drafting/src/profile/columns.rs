@@ -208,7 +208,9 @@ impl Column {
         let is_yes_or_no =
             |text: &[u8]| text.eq_ignore_ascii_case(b"yes") || text.eq_ignore_ascii_case(b"no");
         let (code, number) = match number {
-            Number::Finite(number) if !is_yes_or_no(row.untrimmed_text(column_index).trim_ascii()) => {
+            Number::Finite(number)
+                if !is_yes_or_no(row.untrimmed_text(column_index).trim_ascii()) =>
+            {
                 self.numbers.add(number, 1);
                 (self.number_code(number, || row.cell(column_index).text(scratch).to_vec()), number)
             }

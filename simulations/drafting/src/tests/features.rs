@@ -190,11 +190,16 @@ fn identifiers_are_distinguished_from_unique_measurements() {
 
 #[test]
 fn repeated_person_identifier_suggests_the_person_option() {
-    for (name, has_one_label_per_person) in [("patient_id", true), ("SubjectNo", false), ("who", true)] {
+    for (name, has_one_label_per_person) in
+        [("patient_id", true), ("SubjectNo", false), ("who", true)]
+    {
         let text = table(&format!("{name},weight,y"), 2400, |row, random| {
             let person = row / 8;
-            let label =
-                if has_one_label_per_person { person * person * 7919 % 101 % 2 } else { random.flip(0.5) };
+            let label = if has_one_label_per_person {
+                person * person * 7919 % 101 % 2
+            } else {
+                random.flip(0.5)
+            };
             format!("{person},{}.5,{label}", 2000 + person * 37 % 1009)
         });
         let drafted = run_new(&text, "");

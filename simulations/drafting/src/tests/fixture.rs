@@ -138,7 +138,9 @@ impl Drafted {
             decision.topic == topic && decision.column.as_deref() == Some(column)
         };
         let found = self.decisions.iter().find(matches_topic);
-        found.unwrap_or_else(|| panic!("no {topic:?} decision about column {column}: {}", self.printed))
+        found.unwrap_or_else(|| {
+            panic!("no {topic:?} decision about column {column}: {}", self.printed)
+        })
     }
 
     pub fn option(&self, topic: Topic, column: &str) -> &str {

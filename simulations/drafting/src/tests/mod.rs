@@ -6,7 +6,7 @@ mod targets;
 
 use std::fmt::Write as _;
 
-use tributary_federation::tables::own_tables::TableFormat;
+use tributary_federation::tables::user_tables::TableFormat;
 use tributary_job::JobSpec;
 use tributary_job::draft::{EpsilonTarget, Kind};
 use tributary_job::spec::{FeatureSpec, LabelValues, PrivacyMode, Transform};

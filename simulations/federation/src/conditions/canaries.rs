@@ -15,8 +15,8 @@ use tributary_training::{Rows, Trainer};
 use crate::draws::{stream, uniform_below};
 use crate::error::{SimulationError, write_file};
 use crate::tables::data::{DataDir, all_rows};
-use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::{TextTable, add_line, cells};
+use crate::tables::user_tables::TableFile;
 use crate::trainers;
 
 /// Number of reference secrets, which appear in no training table.

@@ -11,7 +11,7 @@ use tributary_job::analyses::{PublishedSum, Sensitivity, Table, sum_units};
 use tributary_job::query::{MAX_VALUES, QuerySpec};
 use tributary_job::{OperationPlan, Plan};
 use tributary_sql::Cost;
-use tributary_statistics::{AnalysisOutput, AnalysisQuestion, Outcome, Schema, unknown_column};
+use tributary_statistics::{AnalysisOutput, AnalysisQuery, Outcome, Schema, unknown_column};
 
 use super::files::{Tables, map_agencies};
 use super::notes::omission_notes;
@@ -45,7 +45,7 @@ impl LocalFiles {
     /// If the tables cannot be read, the request does not match them, or no result can be computed from the sums.
     pub fn analyse(
         &self,
-        question: &AnalysisQuestion<'_>,
+        question: &AnalysisQuery<'_>,
         notes: &mut Vec<String>,
     ) -> Result<AnalysisOutput, SimulationError> {
         if let Some(report) = question.request.answer_without_data().map_err(with_causes)? {
@@ -71,7 +71,8 @@ impl LocalFiles {
             tables.agencies.iter().map(|table| table.agency.clone()).collect();
         let sql_schema = tributary_sql::Schema::new(survey.columns);
         let sizes = agencies.iter().cloned().zip(survey.rows.iter().copied()).collect();
-        let (schema, unusable_column_notes) = question.schema(&sql_schema, sizes).map_err(with_causes)?;
+        let (schema, unusable_column_notes) =
+            question.schema(&sql_schema, sizes).map_err(with_causes)?;
         let schema = Schema { is_local: true, seed: self.seed, ..schema };
         notes.extend(unusable_column_notes);
         if let Some(report) =
@@ -168,7 +169,7 @@ impl LocalFiles {
 
 /// Returns the columns to scan: those that the request names and, if it uses all columns, those that every table has.
 fn needed_columns(
-    question: &AnalysisQuestion<'_>,
+    question: &AnalysisQuery<'_>,
     tables: &Tables,
     notes: &mut Vec<String>,
 ) -> Result<Vec<String>, SimulationError> {

@@ -18,8 +18,8 @@ use tributary_value::calendar::Moment;
 use super::files::{Tables, entries};
 use super::table::FileSettings;
 use crate::error::SimulationError;
-use crate::tables::own_tables::{NumberColumns, TableFile, has_table_name, with_options};
 use crate::tables::text_table::{TextTable, add_line, cells};
+use crate::tables::user_tables::{NumberColumns, TableFile, has_table_name, with_options};
 
 const DISTINCT_VALUES: DistinctLimits = DistinctLimits { numbers: MAX_VALUES, texts: MAX_VALUES };
 

@@ -14,7 +14,7 @@ use tributary_value::matching::fold;
 use super::table::{AgencyTable, FileSettings};
 use crate::error::SimulationError;
 use crate::parallel;
-use crate::tables::own_tables::{has_table_name, tables_named};
+use crate::tables::user_tables::{has_table_name, tables_named};
 
 /// One table of each agency.
 #[derive(Debug)]
@@ -140,7 +140,11 @@ impl Tables {
         match problems.as_slice() {
             [] => Ok(()),
             [one] => Err(data_error(one.clone())),
-            all => Err(data_error(format!("{} agencies have a problem with their table:\n  {}", all.len(), all.join("\n  ")))),
+            all => Err(data_error(format!(
+                "{} agencies have a problem with their table:\n  {}",
+                all.len(),
+                all.join("\n  ")
+            ))),
         }
     }
 

@@ -7,7 +7,7 @@ use tributary_data::DataError;
 use tributary_data::source::survey::{ColumnSurvey, select_all};
 use tributary_data::source::{Batch, Number, Row, Table};
 
-use crate::tables::own_tables::columns_to_survey;
+use crate::tables::user_tables::columns_to_survey;
 
 /// A table in which an unreadable row is an error. Batches carry no line numbers, so after reading batches the caller
 /// must call [`StrictTable::finish`] to get that error.

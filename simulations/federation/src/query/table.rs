@@ -15,7 +15,7 @@ use tributary_job::query::{Grid, QuerySpec};
 
 use super::rows::{FirstRows, StrictTable, SurveyingTable};
 use crate::error::SimulationError;
-use crate::tables::own_tables::{TableFile, TableFormat, columns_to_survey, with_options};
+use crate::tables::user_tables::{TableFile, TableFormat, columns_to_survey, with_options};
 
 /// Number of leading rows that usually suffice to detect the format.
 const DETECTION_ROWS: usize = 1000;
@@ -156,7 +156,7 @@ impl AgencyTable {
     /// into a cell, or a node would misread those lines as rows.
     fn stray_quote_note(&self, findings: &Findings) -> Option<String> {
         let rule = findings.dialect.and_then(|dialect| dialect.text_rule);
-        let place = match findings.lost_texts {
+        let place = match findings.misread_multiline_rows {
             Some((_, line)) => format!("line {line}"),
             None if rule.is_some_and(|rule| !rule.whole_rows) => "at an unknown line".to_owned(),
             None => return None,

@@ -48,7 +48,7 @@ impl Disk {
                 };
                 self.job = Some(new);
             }
-            StateChange::Released { entry, job } => {
+            StateChange::Preempted { entry, job } => {
                 self.ledger.push(entry);
                 _ = self.job.take_if(|stored| stored.hash == job);
             }

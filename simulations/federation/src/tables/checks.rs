@@ -11,8 +11,8 @@ use tributary_job::spec::{BoundsFrom, DataSpec, FeatureSpec, LabelValues};
 
 use crate::error::{SimulationError, join_truncated};
 use crate::tables::data::{DataDir, Tables};
-use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::TextTable;
+use crate::tables::user_tables::TableFile;
 
 /// A warning is given if at least this fraction of a column's cells is missing or in none of the job's categories.
 const WARNING_SHARE: f64 = 0.05;

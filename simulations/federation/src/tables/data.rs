@@ -9,8 +9,8 @@ use tributary_data::{Assets, Dataset, Skipped, TokenizerCache};
 use tributary_job::spec::{DataSpec, PrivacyMode};
 
 use crate::error::SimulationError;
-use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::TextTable;
+use crate::tables::user_tables::TableFile;
 
 /// Name of the subfolder with public files, such as tokenizers and base models.
 pub const ASSETS: &str = "assets";

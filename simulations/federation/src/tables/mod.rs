@@ -3,9 +3,9 @@
 mod checks;
 pub mod data;
 pub mod digest;
-pub mod own_tables;
 pub mod partition;
 pub mod synthetic;
 pub mod synthetic_income;
 pub mod synthetic_text;
 pub mod text_table;
+pub mod user_tables;

@@ -13,7 +13,7 @@ use tributary_data::source::survey::select_all;
 use tributary_data::source::{Cell, Defect, Number, Row, Table, column_key};
 
 use crate::error::SimulationError;
-use crate::tables::own_tables::TableFile;
+use crate::tables::user_tables::TableFile;
 
 /// A table that is read once, from the first row to the last.
 pub struct TextTable<'a> {

@@ -5,7 +5,7 @@ use std::path::Path;
 use tributary_data::source::{Table as _, column_key};
 use tributary_data::{Assets, DataError, Dataset};
 use tributary_federation::error::SimulationError;
-use tributary_federation::tables::own_tables::{NumberColumns, TableFormat};
+use tributary_federation::tables::user_tables::{NumberColumns, TableFormat};
 use tributary_job::spec::{DataSpec, LabelSpec};
 use tributary_results::summary::{self, Summary};
 

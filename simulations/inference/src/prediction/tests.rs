@@ -129,7 +129,8 @@ fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
     let mut trainer = trainers::make(TrainerKind::Reference, specs, &Assets::none()).unwrap();
     let predictions =
         predict(trainer.as_mut(), &parameters, &data, &rows, &model.normalisation).unwrap();
-    let (written, _) = predict_table(&model, ("rows.csv", ROWS), ("predictions.csv", false)).unwrap();
+    let (written, _) =
+        predict_table(&model, ("rows.csv", ROWS), ("predictions.csv", false)).unwrap();
     assert_eq!(
         read(written),
         (["no", "flu", "cold"].map(str::to_owned).to_vec(), predictions.clone())
@@ -150,7 +151,8 @@ fn decimal_commas_are_read_and_unknown_categories_are_reported() {
     let model = example_model();
     let inputs = |name, table| predict_table(&model, (name, table), ("inputs.csv", true)).unwrap();
     let (reference, _) = inputs("a.csv", "age,town,p0,p1\n31.5,Oslo,0,4\n20.25,Paris,1,2\n");
-    let (with_decimal_commas, notes) = inputs("a.csv", "age;town;p0;p1\n31,5;Oslo;0;4\n20,25;Paris;1;2\n");
+    let (with_decimal_commas, notes) =
+        inputs("a.csv", "age;town;p0;p1\n31,5;Oslo;0;4\n20,25;Paris;1;2\n");
     assert_eq!(read(reference), read(with_decimal_commas));
     assert_eq!(notes, ["the model knows none of the values in \"town\""]);
 }
@@ -270,7 +272,9 @@ fn id_column_is_copied_before_each_prediction() {
 #[test]
 fn invalid_tables_and_incomplete_models_are_rejected() {
     let refused = |model: &ModelDescription, table| {
-        predict_table(model, ("rows.csv", table), ("predictions.csv", false)).unwrap_err().to_string()
+        predict_table(model, ("rows.csv", table), ("predictions.csv", false))
+            .unwrap_err()
+            .to_string()
     };
     let missing = refused(&example_model(), "age,towns,p0,p1\n1,Rome,1,1\n");
     assert!(missing.contains("no column \"town\"; did you mean \"towns\"?"), "{missing}");
@@ -308,7 +312,8 @@ fn predictions_and_warnings(
     name: &str,
     table: &str,
 ) -> (Vec<f32>, Vec<String>) {
-    let (written, warnings) = predict_table(model, (name, table), ("predictions.csv", false)).unwrap();
+    let (written, warnings) =
+        predict_table(model, (name, table), ("predictions.csv", false)).unwrap();
     (read(written).1, warnings)
 }
 

@@ -12,7 +12,7 @@ use tributary_federation::trainers::{self, TrainerKind};
 use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
 
 use super::curve::CurveSchedule;
-use super::tester::{ModelEvaluator, has_base};
+use super::model_evaluator::{ModelEvaluator, has_base};
 
 /// Maximum number of queued states, and of their parameters in total. Further states are left to the replay.
 const QUEUE_LIMITS: (u64, u64) = (32, 1 << 25);

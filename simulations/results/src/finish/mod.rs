@@ -4,11 +4,11 @@
 
 mod background;
 mod curve;
-mod meter;
+mod model_evaluator;
 mod remarks;
+mod replay_evaluator;
 mod submitted;
 mod summarise;
-mod tester;
 mod tree_comparison;
 
 use std::collections::BTreeMap;
@@ -33,9 +33,9 @@ use tributary_training::Evaluation;
 
 use crate::summary::{self, Summary};
 use crate::{card, report, statement};
-use meter::ReplayEvaluator;
+use model_evaluator::ModelEvaluator;
+use replay_evaluator::ReplayEvaluator;
 use summarise::summarise;
-use tester::ModelEvaluator;
 
 pub use background::BackgroundEvaluator;
 pub use submitted::as_submitted;

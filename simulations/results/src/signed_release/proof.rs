@@ -53,7 +53,7 @@ pub fn check(
             check_model_and_card(request.dir, &replayed, verdict)?;
         }
         recompute((job, predecessors), &run, &replayed, verdict)?;
-        verdict.record_check("evidence", format!("{shown}: {recomputed_parts} computed again"));
+        verdict.record_check("evidence", format!("{shown}: {recomputed_parts} recomputed"));
         verified_jobs.insert(hash);
     }
     for job in stated.jobs().filter(|job| !verified_jobs.contains(&job.job_hash)) {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tributary_analysis::effects::Effects;
 use tributary_federation::conditions::canaries::Exposure;
 use tributary_federation::error::{SimulationError, read_text, to_json_bytes, write_file};
-use tributary_federation::tables::own_tables::TableFormat;
+use tributary_federation::tables::user_tables::TableFormat;
 use tributary_job::EvaluationPoint;
 use tributary_job::evaluation::{
     Calibration, EXPLAINED_DEVIANCE, Quality, R_SQUARED, SQUARED_ERROR,
@@ -434,7 +434,8 @@ mod tests {
 
     #[test]
     fn quantiles_are_nearest_ranks() {
-        let quantiles_up_to = |n: u32| RoundMillis::from_durations((1..=n).rev().map(f64::from).collect());
+        let quantiles_up_to =
+            |n: u32| RoundMillis::from_durations((1..=n).rev().map(f64::from).collect());
         assert_eq!(quantiles_up_to(0), RoundMillis { median: 0.0, p95: 0.0 });
         assert_eq!(quantiles_up_to(1), RoundMillis { median: 1.0, p95: 1.0 });
         assert_eq!(quantiles_up_to(100), RoundMillis { median: 50.0, p95: 95.0 });

@@ -79,9 +79,8 @@ pub fn run(args: &DemoArgs) -> Result<()> {
 fn show(report: &Path, data: &Path, out: &Path) -> Result<()> {
     let opened = tributary_process::browser::open(report);
     let opened = opened.map_err(|problem| anyhow!("{problem}: open the page yourself"));
-    let executable_folder = std::env::current_exe()
-        .ok()
-        .and_then(|executable| Some(executable.parent()?.to_owned()));
+    let executable_folder =
+        std::env::current_exe().ok().and_then(|executable| Some(executable.parent()?.to_owned()));
     let path = std::env::var_os("PATH").unwrap_or_default();
     let Some(programs) =
         find_daemon_folder(executable_folder.into_iter().chain(std::env::split_paths(&path)))

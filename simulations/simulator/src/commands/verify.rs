@@ -28,12 +28,15 @@ pub fn run(args: &VerifyArgs) -> Result<()> {
 
 fn verify_run(run: &Path, statement: Option<&Path>) -> Result<()> {
     let verdict = verify::verify(run, statement)?;
-    println!("{verdict}\n\nEverything that was checked holds.");
+    println!("{verdict}\n\nAll checks passed.");
     Ok(())
 }
 
 fn verify_release(dir: &Path, args: &VerifyArgs) -> Result<()> {
-    ensure!(args.statement.is_none(), "--statement applies only to a run (--run), not to a signed release");
+    ensure!(
+        args.statement.is_none(),
+        "--statement applies only to a run (--run), not to a signed release"
+    );
     let verdict = signed_release::verify(&signed_release::Request {
         dir,
         aggregator_key: args.aggregator_key.as_deref(),
@@ -41,7 +44,7 @@ fn verify_release(dir: &Path, args: &VerifyArgs) -> Result<()> {
     })?;
     print!("{verdict}");
     match verdict.findings.len() {
-        0 => println!("\nEverything that was checked holds."),
+        0 => println!("\nAll checks passed."),
         count => bail!("NOT VERIFIED: {count} of the checks failed"),
     }
     Ok(())

@@ -282,7 +282,8 @@ mod tests {
 
     #[test]
     fn private_modes_do_not_inherit_placeholders_of_mode_none() {
-        let privacy_settings = "epsilon = 2.0\ndelta = 1e-6\nclip_norm = 1.0\nsampling_rate = 0.1\n";
+        let privacy_settings =
+            "epsilon = 2.0\ndelta = 1e-6\nclip_norm = 1.0\nsampling_rate = 0.1\n";
         assert!(JOB.contains(privacy_settings));
         let job = JOB.replace(privacy_settings, "").replace("\"record\"", "\"none\"");
         let modes = "seeds = 1\n[[vary]]\nmode = [\"none\", \"record\"]\nepsilon = 2.0";

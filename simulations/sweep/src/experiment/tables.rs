@@ -18,7 +18,7 @@ use tributary_federation::conditions::attacks::Attack;
 use tributary_federation::error::{SimulationError, make_folder};
 use tributary_federation::tables::data::DataDir;
 use tributary_federation::tables::digest::{contents, digest, digest_files};
-use tributary_federation::tables::own_tables::{OwnTables, is_table};
+use tributary_federation::tables::user_tables::{UserTables, is_table};
 use tributary_scenario_loader::scenario::{DataSource, Scenario};
 
 /// The scenario sections that do not affect the data tables.
@@ -77,7 +77,7 @@ impl<'a> Sources<'a> {
         }
         let parsed = parse(&text, self.path)?;
         // Tables that need format conversion are copied.
-        let needs_conversion = |own_tables: &OwnTables| !own_tables.are_plain(&parsed.job);
+        let needs_conversion = |own_tables: &UserTables| !own_tables.are_plain(&parsed.job);
         let is_derived = is_derived
             || matches!(&parsed.source, DataSource::Folder(own_tables) if needs_conversion(own_tables));
         let mut parts = vec![result_key::KEY_VERSION.to_owned(), text.clone()];

@@ -85,7 +85,11 @@ mod tests {
         };
         // Llama's tokenizers replace a space with a three-byte marker.
         assert_eq!(check_file(vec![replace("\u{2581}")], Value::Null), Ok(()));
-        assert!(check_file(vec![replace("aaaa"); 10], Value::Null).unwrap_err().contains("times longer"));
+        assert!(
+            check_file(vec![replace("aaaa"); 10], Value::Null)
+                .unwrap_err()
+                .contains("times longer")
+        );
         assert!(check_file(Vec::new(), json!(0.1)).unwrap_err().contains("dropout"));
         // Collapsing runs of spaces is allowed. A regex that matches between characters lengthens the text at each
         // step.

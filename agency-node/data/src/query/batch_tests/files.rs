@@ -205,7 +205,7 @@ pub(super) fn csv(random: &mut CaseGenerator, path: &Path, width: usize, rows: u
 pub(super) fn write_long_table(parquet: &Path, csv: &Path, rows: i64) {
     let high_cardinality: Vec<i64> = (0..rows).map(|row| row * 7919 % 90_001).collect();
     let low_cardinality: Vec<i64> = (0..rows).map(|row| row % 11).collect();
-    let name = |row| format!("somebody with a long name and the number {}", row / 2 % 70_001);
+    let name = |row| format!("a person with a long name and the number {}", row / 2 % 70_001);
     let schema = "message t { required int64 c0; required int64 c1; required binary c2 (UTF8); }";
     let schema = Arc::new(parse_message_type(schema).unwrap());
     let properties = WriterProperties::builder().set_dictionary_page_size_limit(1 << 24).build();

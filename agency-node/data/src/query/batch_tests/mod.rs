@@ -157,8 +157,11 @@ fn batches_match_rows_for_damaged_parquet_files() {
                 as usize;
         let query_damaged_copy = |_| {
             let mut bytes = intact_bytes.clone();
-            let end =
-                if random.one_in(5) { intact_bytes.len() } else { intact_bytes.len() - footer_length };
+            let end = if random.one_in(5) {
+                intact_bytes.len()
+            } else {
+                intact_bytes.len() - footer_length
+            };
             bytes[random.random_below(end)] ^= 1 << random.random_below(8);
             std::fs::write(&path, bytes).unwrap();
             run_random_queries(random, &path, &files::names(2), 1)

@@ -181,7 +181,7 @@ pub(super) fn long_table_query(person: Option<(&str, u32)>) -> QuerySpec {
     let mut spec =
         tests::query_with_tables(vec![Tally { moments: vec![joint_moments], ..row_count_tally() }]);
     let values =
-        [7, 40_000, 69_999].map(|id| format!("somebody with a long name and the number {id}"));
+        [7, 40_000, 69_999].map(|id| format!("a person with a long name and the number {id}"));
     let number = || Column::Number { min: 0.0, max: 80_000.0 };
     let columns =
         [("c0", number()), ("m", number()), ("c2", Column::Text { values: values.to_vec() })];

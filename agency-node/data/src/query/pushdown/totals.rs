@@ -131,7 +131,8 @@ impl<'a> Totals<'a> {
             let is_notable = share >= NOTABLE_FRACTION && is_clamped(self.spec, name);
             is_notable.then(|| (name.clone(), (100.0 * share).round() as u64))
         };
-        let clamped_columns = self.spec.columns.keys().zip(&self.numbers).filter_map(share).collect();
+        let clamped_columns =
+            self.spec.columns.keys().zip(&self.numbers).filter_map(share).collect();
         let sums = self
             .exact_sums
             .iter()

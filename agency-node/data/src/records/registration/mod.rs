@@ -160,7 +160,7 @@ impl Records {
             if quoting.is_some() {
                 findings.dialect =
                     Some(CsvDialect { quoting, multiline: None, text_rule: None, ..dialect });
-                findings.lost_texts = None;
+                findings.misread_multiline_rows = None;
             }
         }
         if let (Some(declared), Some(found)) = (options.encoding, findings.structure.encoding)
@@ -225,7 +225,9 @@ fn infer_quoting(
             format!("a backslash escapes a quotation mark in line {escape}, but seems to be text in line {literal}"),
             "quoting = \"backslash\"  # or \"standard\"".to_owned(),
         );
-    } else if dialect.text_rule.is_some_and(|rule| rule.quoted) && findings.lost_texts.is_none() {
+    } else if dialect.text_rule.is_some_and(|rule| rule.quoted)
+        && findings.misread_multiline_rows.is_none()
+    {
         return None;
     }
     Some(if quotes.backslash.is_some() { Quoting::Backslash } else { Quoting::Standard })

@@ -44,7 +44,7 @@ pub struct Findings {
     /// Columns of integers too large for floating point to represent exactly.
     pub long_numbers: Vec<String>,
     /// The count and first line of rows whose multi-line cells cannot be distinguished from other rows.
-    pub lost_texts: Option<(u64, u64)>,
+    pub misread_multiline_rows: Option<(u64, u64)>,
     /// The number of rows with text that is not UTF-8, and the line of the first.
     pub non_utf8_rows: Option<(u64, u64)>,
     /// Whether the non-UTF-8 text seems to use an MS-DOS code page.

@@ -142,7 +142,7 @@ impl ColumnSurvey {
         let Self { names, columns, long_numbers, rows, non_utf8_rows, is_dos_text } = self;
         let long_number_columns = names.iter().zip(long_numbers).filter(|(_, is_long)| *is_long);
         let long_numbers = long_number_columns.map(|(name, _)| name.clone()).collect();
-        let Notes { dialect, mut structure, lost_texts, types, instants, .. } = notes;
+        let Notes { dialect, mut structure, misread_multiline_rows, types, instants, .. } = notes;
         let semicolons = dialect.is_some_and(|dialect| dialect.delimiter == Some(b';'));
         let mut findings = Findings::from_columns(&columns, &names, semicolons);
         findings.instants.extend(instants);
@@ -155,7 +155,7 @@ impl ColumnSurvey {
             dialect,
             structure,
             long_numbers,
-            lost_texts,
+            misread_multiline_rows,
             rows,
             non_utf8_rows,
             is_dos_text,

@@ -99,7 +99,10 @@ fn spending_of_a_copied_ledger_is_absorbed_exactly_once() {
     // Returns the charged Renyi cost as a number of releases.
     let charged = |ledger: &BudgetLedger| ledger.account("d").unwrap().charged().rdp / release_rdp;
     assert!((charged(&original) - 3.0).abs() < 1e-9 && charged(&original) >= 3.0);
-    assert!(original.absorb(&entries, &other_entries, AT, &identity).unwrap().is_empty(), "the same spending must not be absorbed twice");
+    assert!(
+        original.absorb(&entries, &other_entries, AT, &identity).unwrap().is_empty(),
+        "the same spending must not be absorbed twice"
+    );
     // The copy's later spending is absorbed too, even after a restart.
     spend(&mut copy, "later", &mut other_entries);
     let mut original = BudgetLedger::replay(&entries).unwrap();

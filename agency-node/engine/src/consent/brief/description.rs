@@ -131,7 +131,13 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
         data.person_column.iter().map(|column| format!("{column} (the person identifier)"));
     let groups = data.groups.iter().map(|groups| describe_group_column(spec, groups));
     let features = spec.feature_uses().into_iter().map(feature);
-    features.chain(text).chain(label).chain(duration_and_exposure).chain(person).chain(groups).collect()
+    features
+        .chain(text)
+        .chain(label)
+        .chain(duration_and_exposure)
+        .chain(person)
+        .chain(groups)
+        .collect()
 }
 
 /// Describes a column with a sensitive attribute, such as sex.
@@ -248,7 +254,11 @@ mod tests {
         assert!(columns(&text).contains(&format!("{sex}; the model never sees it)")));
         let input = "features = [{ kind = \"category\", column = \"sex\", values = [\"f\"] }, ";
         let job_with_input = text.replace("features = [", input);
-        assert!(columns(&job_with_input).contains(&format!("{sex})")), "{}", columns(&job_with_input));
+        assert!(
+            columns(&job_with_input).contains(&format!("{sex})")),
+            "{}",
+            columns(&job_with_input)
+        );
         let with_escape_sequence = columns(&text.replace("\"f\"", "\"f\\u001b[2J\""));
         assert!(
             with_escape_sequence.contains("f [2J, m") && !with_escape_sequence.contains('\u{1b}'),

@@ -236,7 +236,8 @@ pub(super) fn check_access(
     };
     // For a job with a custom network, first count only the approvals that cover custom networks. Otherwise another
     // steward's longer-lasting approval, which does not cover them, could be selected instead.
-    let status_with_networks = case.spec.model.family().custom_network().map(|_| compute_status(true));
+    let status_with_networks =
+        case.spec.model.family().custom_network().map(|_| compute_status(true));
     let status =
         status_with_networks.filter(|status| matches!(status, StudyStatus::Approved { .. }));
     let by_steward = match status.unwrap_or_else(|| compute_status(false)) {

@@ -148,7 +148,8 @@ fn mean_ratio(job: &Job, state: &ModelState) -> f64 {
 /// Returns the model settings and label settings of each combination that the tests train.
 fn tasks() -> Vec<(String, &'static str)> {
     let labels = [BINARY_LABEL, MULTICLASS_LABEL, CONTINUOUS_LABEL, COUNT_LABEL].into_iter();
-    let non_survival_tasks = labels.flat_map(|label| [TREES, NETWORK].map(|model| (model.to_owned(), label)));
+    let non_survival_tasks =
+        labels.flat_map(|label| [TREES, NETWORK].map(|model| (model.to_owned(), label)));
     non_survival_tasks
         .chain(
             [TREES, "family = \"cox\""]

@@ -89,21 +89,21 @@ impl Engine {
             let Some(job) = self.jobs.get(hash) else { continue };
             let (job_hash, name) = (job.hash_hex(), job.manifest().spec.name.clone());
             let bytes = job.job.text().len() + JOB_ENTRY_BYTES;
-            let entry =
-                match self.ledger.release_reservation(&job_hash, &now.0, &self.setup.identity) {
-                    Ok(entry) => entry,
-                    Err(error) => {
-                        out.push(Output::Note(error.to_string()));
-                        continue;
-                    }
-                };
+            let entry = match self.ledger.free_reservation(&job_hash, &now.0, &self.setup.identity)
+            {
+                Ok(entry) => entry,
+                Err(error) => {
+                    out.push(Output::Note(error.to_string()));
+                    continue;
+                }
+            };
             // Count the preempted job against the hourly limit on disk use, so that an aggregator cannot fill the disk
             // by repeatedly changing the jobs' ranks.
             self.offer_limiter.record_uncharged_job(now, bytes);
             self.jobs.remove(hash);
             let why = format!("it gives way to the older job {}", older.spec().name);
             out.push(Output::Note(format!("job {name} waits: {why}")));
-            out.push(Output::Persist(StateChange::Released { entry, job: job_hash.clone() }));
+            out.push(Output::Persist(StateChange::Preempted { entry, job: job_hash.clone() }));
             let code = RefusalCode::Busy.to_string();
             out.push(Output::Audit(Event::JobPaused { job: job_hash, code, why }));
             let busy =

@@ -79,8 +79,11 @@ impl CheckpointHistory {
         if checkpoint.length > length || (checkpoint.length == length && checkpoint.head == head) {
             return None;
         }
-        let conflict_kind =
-            if self.replaces_entry(checkpoint) { "a log with another entry at position" } else { "a log whose length is only" };
+        let conflict_kind = if self.replaces_entry(checkpoint) {
+            "a log with another entry at position"
+        } else {
+            "a log whose length is only"
+        };
         Some(format!(
             "the aggregator signed a job log of {length} entries ending in {}, and now {conflict_kind} {}, ending in \
              {}: the log was rewritten or restored from a backup. Keep both checkpoints (`agency-node job \

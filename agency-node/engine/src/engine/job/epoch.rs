@@ -92,7 +92,8 @@ impl ActiveJob {
         start.verify(self.job.roster())?;
         // Epoch and restart numbers must increase, since replaying an old one would restore old keys.
         let number = (start.epoch, start.restart);
-        let already_has_keys = self.epoch_number().is_some_and(|held_epoch| held_epoch >= start.epoch);
+        let already_has_keys =
+            self.epoch_number().is_some_and(|held_epoch| held_epoch >= start.epoch);
         if already_has_keys || self.keys.answered.is_some_and(|newest| newest >= number) {
             out.push(Output::Note(
                 "ignored a key epoch that is not newer than the current one".into(),

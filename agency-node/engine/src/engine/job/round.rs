@@ -336,7 +336,8 @@ impl ActiveJob {
         }
         let is_repeatable = running.operation.release().is_none()
             && running.operation.version.repeats_exact_rounds();
-        let round_seed = is_repeatable.then(|| exact::round_seed(&setup.identity, &self.job.hash(), &self.state_hash()));
+        let round_seed = is_repeatable
+            .then(|| exact::round_seed(&setup.identity, &self.job.hash(), &self.state_hash()));
         // In a repeatable round without noise, `round_seed` makes the vector deterministic.
         let mut rng = match round_seed {
             Some(seed) => exact::randomness(seed),

@@ -83,7 +83,8 @@ fn table_may_change_if_the_cost_does_not_rely_on_the_split() {
     // only from manifest version 12.
     for (job, manifest_version) in [(JOB.to_owned(), 12), (job_with_evaluation(), 11)] {
         let mut federation =
-            Federation::with_manifest_version(&job, vec![TABLE.to_owned(); 5], manifest_version).accepted();
+            Federation::with_manifest_version(&job, vec![TABLE.to_owned(); 5], manifest_version)
+                .accepted();
         run_rounds(&mut federation, 2);
         replace_table(&mut federation, "v2", &format!("{TABLE}4,1\n"));
         federation.restart(0);

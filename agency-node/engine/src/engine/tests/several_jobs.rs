@@ -157,7 +157,11 @@ fn job_waits_for_budget_that_another_has_reserved() {
     assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy".into()));
     assert_eq!(federation.engines[0].ledger().account("d").unwrap().open.len(), 1);
     send_job_end(&mut federation, &first);
-    assert_eq!(federation.answer(0), JobDecision::Accepted, "the first job ended without a charge, so its whole reservation must be free again");
+    assert_eq!(
+        federation.answer(0),
+        JobDecision::Accepted,
+        "the first job ended without a charge, so its whole reservation must be free again"
+    );
 }
 
 /// The job in progress uses another dataset's budget. The reply is still `Busy` until that job ends, so that it does

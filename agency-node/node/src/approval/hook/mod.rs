@@ -21,7 +21,7 @@ use tributary_job::catalogue::Study;
 use tributary_wire::session::{FromNode, JobDecision, RefusalCode, RefusalDetail, StudyAnswer};
 
 use self::retries::{HookAction, RetrySchedule};
-use self::run::{PendingJob, run};
+use self::run::{PendingRequest, run};
 use crate::engine::{Output, StateChange};
 use crate::state::storage::{Storage, StorageError};
 
@@ -135,11 +135,11 @@ impl HookWorker {
     }
 
     /// Returns the jobs and studies for which the program has not yet succeeded.
-    async fn pending_requests(&self) -> Result<Vec<PendingJob>, StorageError> {
+    async fn pending_requests(&self) -> Result<Vec<PendingRequest>, StorageError> {
         let job = |(job, manifest): (String, String)| {
             let spec = Manifest::from_canonical(&manifest).ok()?.spec;
             let (kind, title) = ("job", spec.name.clone());
-            Some(PendingJob { job, name: spec.name, dataset: spec.dataset, kind, title })
+            Some(PendingRequest { job, name: spec.name, dataset: spec.dataset, kind, title })
         };
         let study = |(job, text): (String, String)| {
             let study = Study::from_canonical(&text).ok()?;
@@ -147,14 +147,14 @@ impl HookWorker {
             // Build the study's name only from characters that are valid in a job name, because hook scripts that
             // predate studies may rely on that.
             let name = format!("study-{}", job.get(..12).unwrap_or(&job));
-            Some(PendingJob { job, name, dataset, kind, title })
+            Some(PendingRequest { job, name, dataset, kind, title })
         };
         let jobs = self.storage.jobs_not_notified().await?.into_iter().filter_map(job);
         let studies = self.storage.studies_not_notified().await?.into_iter().filter_map(study);
         Ok(jobs.chain(studies).collect())
     }
 
-    async fn call(&mut self, pending: PendingJob) {
+    async fn call(&mut self, pending: PendingRequest) {
         let (job, name, program) =
             (pending.job.clone(), pending.name.clone(), self.program.clone());
         let Err(why) = self.run(pending).await else {
@@ -184,7 +184,7 @@ impl HookWorker {
 
     /// Runs the program once any earlier call has ended. That call may belong to a previous [`Hook`], because the hook
     /// is created again after a disk outage.
-    async fn run(&self, pending: PendingJob) -> Result<(), String> {
+    async fn run(&self, pending: PendingRequest) -> Result<(), String> {
         let (program, arguments) = (self.program.clone(), self.arguments.clone());
         detached::run_on_thread("on_request", move || run(&program, &arguments, &pending, TIMEOUT))
             .await

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::run::PendingJob;
+use super::run::PendingRequest;
 
 /// The delay before each retry. If the last retry fails too, the hook gives up.
 const RETRY_DELAYS: [Duration; 4] = [
@@ -35,14 +35,14 @@ struct Failures {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum HookAction {
     /// Call the program for this job.
-    Call(PendingJob),
+    Call(PendingRequest),
     /// Wait for this duration, or until a new request arrives.
     Wait(Duration),
 }
 
 impl RetrySchedule {
     /// Selects the next pending request, and forgets the failures of requests that are no longer pending.
-    pub(super) fn next_action(&mut self, waiting: Vec<PendingJob>, now: Instant) -> HookAction {
+    pub(super) fn next_action(&mut self, waiting: Vec<PendingRequest>, now: Instant) -> HookAction {
         self.0.retain(|job, _| waiting.iter().any(|pending| pending.job == *job));
         let mut pause = IDLE_POLL_INTERVAL;
         for pending in waiting {
@@ -75,9 +75,9 @@ impl RetrySchedule {
 mod tests {
     use super::*;
 
-    fn pending(job: &str) -> PendingJob {
+    fn pending(job: &str) -> PendingRequest {
         let (kind, title) = ("job", "toy".to_owned());
-        PendingJob { job: job.into(), name: title.clone(), dataset: "d".into(), kind, title }
+        PendingRequest { job: job.into(), name: title.clone(), dataset: "d".into(), kind, title }
     }
 
     #[test]

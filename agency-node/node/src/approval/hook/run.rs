@@ -7,7 +7,7 @@ use tributary_daemon::detached;
 
 /// A job or a study that waits for a data steward.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PendingJob {
+pub(super) struct PendingRequest {
     /// The hash of the job or study, in hex.
     pub(super) job: String,
     /// The job's name, or `study-` followed by a prefix of the study's hash.
@@ -27,7 +27,7 @@ pub(super) struct PendingJob {
 pub(super) fn run(
     program: &str,
     arguments: &[String],
-    pending: &PendingJob,
+    pending: &PendingRequest,
     timeout: Duration,
 ) -> Result<(), String> {
     let mut command = Command::new(program);

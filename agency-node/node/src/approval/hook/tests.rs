@@ -8,9 +8,9 @@ use super::*;
 use crate::fixtures::{Federation, JOB};
 use crate::state::storage::Durable as _;
 
-fn job(name: &str) -> PendingJob {
+fn job(name: &str) -> PendingRequest {
     let (kind, title) = ("job", name.to_owned());
-    PendingJob { job: "4fe1".into(), name: name.into(), dataset: "d".into(), kind, title }
+    PendingRequest { job: "4fe1".into(), name: name.into(), dataset: "d".into(), kind, title }
 }
 
 #[test]
@@ -126,7 +126,7 @@ async fn study_name_is_its_hash_and_the_title_is_separate() {
         "the study is not yet marked as needing a steward"
     );
     assert!(storage.mark_steward_asked(&hash).await.unwrap());
-    let expected = PendingJob {
+    let expected = PendingRequest {
         name: format!("study-{}", &hash[..12]),
         dataset: "d".into(),
         kind: "study",

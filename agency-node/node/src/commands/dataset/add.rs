@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use tributary_process::eprintln_hint;
 use tributary_wire::DatasetName;
 
-use super::part::TableLocationArgs;
+use super::table_location::TableLocationArgs;
 use super::{check, format_detection};
 use crate::budget_ledger::{BudgetLedger, BudgetLimit, MIN_DELTA, ProtectedUnit};
 use crate::commands::DataDirArg;
@@ -385,13 +385,18 @@ mod tests {
         let limit = |epsilon| BudgetSource::Own(budget_limit(epsilon, 1e-6).unwrap());
         register_dataset(&dir, "a", &table, &Source::default(), 10, &limit(2.0)).await.unwrap();
         register_dataset(&dir, "a", &table, &Source::default(), 10, &limit(2.0)).await.unwrap();
-        let second_name_error = register_dataset(&dir, "b", &table, &Source::default(), 10, &limit(2.0))
-            .await
-            .unwrap_err()
-            .to_string();
-        assert!(second_name_error.contains("as a: one table has one budget"), "{second_name_error}");
+        let second_name_error =
+            register_dataset(&dir, "b", &table, &Source::default(), 10, &limit(2.0))
+                .await
+                .unwrap_err()
+                .to_string();
+        assert!(
+            second_name_error.contains("as a: one table has one budget"),
+            "{second_name_error}"
+        );
         let person_level_limit = budget_limit(2.0, 1e-6).unwrap().for_unit(ProtectedUnit::Person);
-        for (count, terms) in [(11, limit(2.0)), (10, limit(3.0)), (10, BudgetSource::Own(person_level_limit))]
+        for (count, terms) in
+            [(11, limit(2.0)), (10, limit(3.0)), (10, BudgetSource::Own(person_level_limit))]
         {
             assert!(
                 register_dataset(&dir, "a", &table, &Source::default(), count, &terms)

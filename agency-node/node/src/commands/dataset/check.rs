@@ -10,7 +10,7 @@ use tributary_job::JobSpec;
 use tributary_job::catalogue::DatasetCard;
 use tributary_process::{eprintln_hint, println_hint};
 
-use super::part::inherit_table_location;
+use super::table_location::inherit_table_location;
 use crate::budget_ledger::ProtectedUnit;
 use crate::commands::support::context;
 use crate::commands::support::context::find_dataset;

@@ -6,9 +6,9 @@ mod check;
 mod declare;
 mod extremes;
 mod format_detection;
-pub(super) mod part;
 mod retire;
 mod share;
+pub(super) mod table_location;
 mod withdraw;
 
 use std::path::PathBuf;
@@ -194,9 +194,9 @@ impl Dataset {
                         Some(row) => {
                             Some(format!("; withdrawn since {}: {}", row.since(), row.reason))
                         }
-                        None => retired
-                            .get(&row.name)
-                            .map(|since| format!("; retired since {since}")),
+                        None => {
+                            retired.get(&row.name).map(|since| format!("; retired since {since}"))
+                        }
                     };
                     println!(
                         "{:<24} {:>12} declared  {} ({format_description}){}",

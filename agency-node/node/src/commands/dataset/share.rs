@@ -21,7 +21,8 @@ pub(super) async fn share_budget(
         println!("{name} and {other_dataset} already share one budget");
         return Ok(());
     }
-    let entry = budget_ledger.merge_accounts(name, other_dataset, &timestamp(), &dir.identity()?)?;
+    let entry =
+        budget_ledger.merge_accounts(name, other_dataset, &timestamp(), &dir.identity()?)?;
     let has_budget_left = |status: BudgetStatus| status.share < 1.0 && status.delta_share < 1.0;
     ensure!(
         allow_exhausted || budget_ledger.status(name).is_some_and(has_budget_left),

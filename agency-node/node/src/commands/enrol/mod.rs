@@ -1,6 +1,6 @@
 //! The `agency-node enrol` command, which generates keys locally and exchanges a one-time token for a certificate.
 
-pub(crate) mod given_settings;
+pub(crate) mod external_settings;
 pub(super) mod pending;
 
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use tributary_transport::{
     OwnCertificate, Proxy, enrol_with_own_certificate, enrol_with_request,
 };
 
-use crate::commands::enrol::given_settings::ExternalSettings;
+use crate::commands::enrol::external_settings::ExternalSettings;
 use crate::commands::support::context;
 use crate::commands::support::io::read_secret;
 use crate::config::{Config, OwnTls};

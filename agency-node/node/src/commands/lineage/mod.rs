@@ -2,14 +2,14 @@
 //!
 //! The report is private, because it names files and mappings that no other party knows.
 
-mod record;
+mod audit_history;
 
 use std::fmt;
 
 use anyhow::Context;
 use serde::Serialize;
 
-use self::record::{JobPeriod, RecordedJob};
+use self::audit_history::{JobPeriod, RecordedJob};
 use super::DataDirArg;
 use crate::commands::support::names::JobArgument;
 use crate::data_dir::DataDir;
@@ -77,7 +77,7 @@ pub(super) async fn last_dataset_version(
 
 /// Finds a job by hash prefix in the audit log. Only lines that contain the prefix or record a dataset event are read.
 async fn find_recorded_job(storage: &Storage, prefix: &str) -> anyhow::Result<Option<RecordedJob>> {
-    record::find(
+    audit_history::find(
         &storage.audit_lines_with(&[prefix, crate::state::audit::DATASET_EVENT_MARKER]).await?,
         prefix,
     )

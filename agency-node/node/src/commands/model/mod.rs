@@ -281,6 +281,9 @@ mod tests {
         let problem = run("export").await.unwrap_err().to_string();
         assert!(problem.contains("no longer stored"), "{problem}");
         let audit_log = storage.audit_lines().await.unwrap().join("\n");
-        assert!(audit_log.contains("model export") && audit_log.contains("model forget"), "{audit_log}");
+        assert!(
+            audit_log.contains("model export") && audit_log.contains("model forget"),
+            "{audit_log}"
+        );
     }
 }

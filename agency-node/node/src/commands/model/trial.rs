@@ -58,7 +58,8 @@ pub(super) async fn run(dir: &DataDirArg, job: &str, options: &Options) -> anyho
     );
     let policy = &context.policy;
     let trainers = directory.trainers(&context.config, context.config.trainer, policy);
-    let own_entry = job.manifest().roster.iter().find(|entry| entry.agency == context.config.agency);
+    let own_entry =
+        job.manifest().roster.iter().find(|entry| entry.agency == context.config.agency);
     let declared_records = own_entry.map_or(0, |entry| entry.declared_records);
     tokio::task::block_in_place(|| report(&job, declared_records, (&trainers, policy), options))
 }
@@ -85,7 +86,10 @@ fn report(
     let facts = [
         ("trainer", measurement.runtime.clone()),
         ("loading the model", format!("{:.1} s", measurement.loading_seconds)),
-        ("peak memory of the trainer", if host_bytes > 0 { gib(host_bytes) } else { String::new() }),
+        (
+            "peak memory of the trainer",
+            if host_bytes > 0 { gib(host_bytes) } else { String::new() },
+        ),
         ("peak memory of a GPU", gpu_bytes.map(gib).unwrap_or_default()),
         ("memory estimate for the policy", gib(estimated_bytes)),
         ("seconds per record", format!("{:.3}", measurement.seconds_per_record)),

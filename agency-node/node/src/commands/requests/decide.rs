@@ -202,7 +202,10 @@ pub(crate) async fn refuse_as(
     Explanation { reason, message }: Explanation<'_>,
     revoke: bool,
 ) -> anyhow::Result<&'static str> {
-    ensure!(message.chars().count() <= MAX_MESSAGE, "--message: must have at most {MAX_MESSAGE} characters");
+    ensure!(
+        message.chars().count() <= MAX_MESSAGE,
+        "--message: must have at most {MAX_MESSAGE} characters"
+    );
     let message = Some(printable(message).trim().to_owned()).filter(|message| !message.is_empty());
     let reason = message.as_deref().filter(|_| reason.trim().is_empty()).unwrap_or(reason);
     let (reason, has_message) = (checked_reason(reason, MAX_REASON)?, message.is_some());

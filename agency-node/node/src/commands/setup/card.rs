@@ -86,9 +86,14 @@ fn prompt_for_card(
             Ok(Value::from(answer))
         })
     };
-    let mut card = table([("title", ask_required("Title")?), ("description", ask_required("Description")?)]);
-    let contact = table([("name", ask_required("Contact's name")?), ("email", ask_required("Contact's email")?)]);
-    let permission = ask_required("Permitted use (GRU any research, HMB health research, NRES anything)")?;
+    let mut card =
+        table([("title", ask_required("Title")?), ("description", ask_required("Description")?)]);
+    let contact = table([
+        ("name", ask_required("Contact's name")?),
+        ("email", ask_required("Contact's email")?),
+    ]);
+    let permission =
+        ask_required("Permitted use (GRU any research, HMB health research, NRES anything)")?;
     eprintln!(
         "For each column give bounds (0..120) or values (female, male) from public knowledge, never from the records.\n\
          `hidden` forbids its use, and an empty answer leaves it off the card."

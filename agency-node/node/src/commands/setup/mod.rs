@@ -25,7 +25,7 @@ use tributary_wire::DatasetName;
 use self::options::Answers;
 use self::terminal::Terminal;
 use super::dataset::add::{self, AddArgs};
-use super::dataset::part::TableLocationArgs;
+use super::dataset::table_location::TableLocationArgs;
 use super::enrol::{self, Enrol};
 use super::peers::roster::CheckedRoster;
 use super::policy::preset::{Preset, PresetValues};

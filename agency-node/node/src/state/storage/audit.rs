@@ -252,7 +252,10 @@ mod tests {
         for n in 0..4 {
             storage.record(AT, &event(n), Change::None).await.unwrap();
         }
-        assert!(storage.record_gap(AT, "nothing", "root").await.is_err(), "a complete log has no gap to record");
+        assert!(
+            storage.record_gap(AT, "nothing", "root").await.is_err(),
+            "a complete log has no gap to record"
+        );
         delete(&storage, 3).await;
         let error = storage.check_audit().await.unwrap_err().to_string();
         assert!(error.contains("entries at its end are missing"), "{error}");
@@ -343,7 +346,10 @@ mod tests {
             added: AT.into(),
         };
         storage.record(AT, &event(2), Change::Pin(&row)).await.unwrap();
-        assert!(storage.record(AT, &event(3), Change::Pin(&row)).await.is_err(), "pinning a key twice must fail");
+        assert!(
+            storage.record(AT, &event(3), Change::Pin(&row)).await.is_err(),
+            "pinning a key twice must fail"
+        );
         assert_eq!(storage.audit_lines().await.unwrap().len(), 3);
         storage.check_audit().await.unwrap();
     }

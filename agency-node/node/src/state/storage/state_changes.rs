@@ -25,7 +25,7 @@ pub(super) async fn apply(
             sqlx::query("INSERT INTO job (hash, manifest) VALUES (?, ?)").bind(job).bind(manifest)
         }
         // An older job preempted this one. Its row is deleted, so that it can be accepted again.
-        StateChange::Released { entry, job } => {
+        StateChange::Preempted { entry, job } => {
             insert_entry(connection, entry).await?;
             pieces::delete(connection, (job, START)).await?;
             sqlx::query("DELETE FROM job WHERE hash = ?").bind(job)

@@ -14,7 +14,7 @@ use crate::state::audit::Event;
 #[derive(Debug, Clone, Copy)]
 pub enum Write<'a> {
     /// A state change.
-    Record(&'a StateChange),
+    Change(&'a StateChange),
     /// An audit event, with its time in RFC 3339 format.
     Audit(&'a str, &'a Event),
 }
@@ -29,11 +29,11 @@ impl Write<'_> {
     /// deferred, so the new state is durable before that round uses it.
     pub fn is_deferrable(&self) -> bool {
         match self {
-            Self::Record(StateChange::Ledger(entry)) => entry.kind == SENT,
-            Self::Record(StateChange::Checkpoint { conflict, .. }) => conflict.is_none(),
+            Self::Change(StateChange::Ledger(entry)) => entry.kind == SENT,
+            Self::Change(StateChange::Checkpoint { conflict, .. }) => conflict.is_none(),
             // A state that includes a client state cannot be deferred, because the aggregator cannot resend the client
             // state.
-            Self::Record(StateChange::State { client_state, .. }) => client_state.is_none(),
+            Self::Change(StateChange::State { client_state, .. }) => client_state.is_none(),
             Self::Audit(_, Event::RoundCertified { .. }) => true,
             _ => false,
         }
@@ -41,10 +41,10 @@ impl Write<'_> {
 
     fn ledger_entry(&self) -> Option<&Entry> {
         match self {
-            Self::Record(StateChange::Ledger(entry) | StateChange::Released { entry, .. }) => {
+            Self::Change(StateChange::Ledger(entry) | StateChange::Preempted { entry, .. }) => {
                 Some(entry)
             }
-            Self::Record(
+            Self::Change(
                 StateChange::Accepted { entry, .. } | StateChange::Ended { entry, .. },
             ) => entry.as_ref(),
             _ => None,
@@ -72,7 +72,7 @@ pub trait Durable: Sync {
         &self,
         change: &StateChange,
     ) -> impl Future<Output = Result<(), StorageError>> + Send {
-        async move { self.write(&[Write::Record(change)]).await }
+        async move { self.write(&[Write::Change(change)]).await }
     }
 
     /// Persists one audit event.
@@ -109,7 +109,7 @@ impl Durable for Storage {
         for write in writes {
             let connection: &mut SqliteConnection = &mut transaction;
             match (write, &mut appender) {
-                (Write::Record(change), _) => {
+                (Write::Change(change), _) => {
                     state_changes::apply(connection, change, self.chunk_bytes).await?
                 }
                 (Write::Audit(at, event), Some(appender)) => {
@@ -159,12 +159,12 @@ mod tests {
             (ledger.len(), heads.0.unwrap().length, audit.len(), heads.1.unwrap().length)
         };
         storage
-            .write(&[Write::Record(&first), audit_write, Write::Record(&second), audit_write])
+            .write(&[Write::Change(&first), audit_write, Write::Change(&second), audit_write])
             .await
             .unwrap();
         assert_eq!(lengths().await, (2, 2, 2, 2));
         // The last entry is already in the ledger.
-        let writes_with_duplicate = [audit_write, Write::Record(&third), Write::Record(&second)];
+        let writes_with_duplicate = [audit_write, Write::Change(&third), Write::Change(&second)];
         assert!(storage.write(&writes_with_duplicate).await.is_err());
         assert_eq!(lengths().await, (2, 2, 2, 2));
         storage.write(&writes_with_duplicate[..2]).await.unwrap();

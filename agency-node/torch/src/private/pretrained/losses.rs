@@ -47,7 +47,8 @@ impl PretrainedDecoder {
             let Some(min_length) = longest(rows) else { continue };
             let has_aligned_row_count =
                 |length: &usize| (length * rows.len()).is_multiple_of(ROW_MULTIPLE);
-            let length = (min_length..context_length).find(has_aligned_row_count).unwrap_or(context_length);
+            let length =
+                (min_length..context_length).find(has_aligned_row_count).unwrap_or(context_length);
             let batch_tokens =
                 tokens.f_narrow(0, (batch_index * batch_size) as i64, rows.len() as i64)?;
             let value = self

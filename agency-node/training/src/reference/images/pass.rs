@@ -289,10 +289,12 @@ impl Block {
         for filter in 0..filters {
             let argmax = &argmax[filter / LANES * pixels..][..pixels];
             let pooled_gradients = pooled_gradients[filter..].iter().step_by(filters);
-            output_gradients.push(argmax.iter().zip(pooled_gradients).map(|(positions, derivative)| {
-                let position = positions[filter % LANES];
-                ((position != NO_POSITION).then_some(position), *derivative)
-            }));
+            output_gradients.push(argmax.iter().zip(pooled_gradients).map(
+                |(positions, derivative)| {
+                    let position = positions[filter % LANES];
+                    ((position != NO_POSITION).then_some(position), *derivative)
+                },
+            ));
         }
     }
 }

@@ -8,7 +8,7 @@ use tributary_control_plane::query::driver::{self, QueryRequest};
 use tributary_control_plane::query::{
     AnswerContent, Noise, VerifiedAnswer, analysis_schema, mixed_units,
 };
-use tributary_statistics::{AnalysisOutput, AnalysisQuestion, Options, Outcome, Report, Request};
+use tributary_statistics::{AnalysisOutput, AnalysisQuery, Options, Outcome, Report, Request};
 
 use super::ask::{self, QueryOutcome};
 use crate::target::TargetArgs;
@@ -47,13 +47,13 @@ struct UnlessJob<R>(Option<R>);
 impl<R: Args + Request> RemoteAnalysis<R> {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let output = match &self.request.0 {
-            Some(request) => self.analyse(&AnalysisQuestion::new(request, &self.options)?).await?,
+            Some(request) => self.analyse(&AnalysisQuery::new(request, &self.options)?).await?,
             None => self.fetch_earlier_result(self.job.as_deref().unwrap_or_default()).await?,
         };
         output.print(self.options.format, self.options.svg.as_deref())
     }
 
-    async fn analyse(&self, question: &AnalysisQuestion<'_>) -> anyhow::Result<AnalysisOutput> {
+    async fn analyse(&self, question: &AnalysisQuery<'_>) -> anyhow::Result<AnalysisOutput> {
         if let Some(report) = question.request.answer_without_data()? {
             return Ok(AnalysisOutput::without_rounds(report, Vec::new()));
         }

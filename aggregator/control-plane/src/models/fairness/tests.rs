@@ -244,11 +244,8 @@ fn bidi_controls_are_removed_from_group_names() {
     let checked = results.checked.as_mut().unwrap();
     checked.lines[0].line.metric = Metric::TruePositiveRate;
     checked.figures[0].groups[0].name = "fe\u{202e}male".into();
-    let page = results
-        .sections()
-        .iter()
-        .map(|part| part.render().into_string())
-        .collect::<String>();
+    let page =
+        results.sections().iter().map(|part| part.render().into_string()).collect::<String>();
     assert!(page.contains("<svg") && page.contains("fe male"), "{page}");
     assert!(!page.contains('\u{202e}'), "{page}");
 }

@@ -72,7 +72,9 @@ pub async fn find_uses(
             continue;
         }
         let has_contributed = match ArchiveSummary::from_job(job)? {
-            Some(summary) => summary.attendance.get(agency).is_some_and(|ranges| !ranges.is_empty()),
+            Some(summary) => {
+                summary.attendance.get(agency).is_some_and(|ranges| !ranges.is_empty())
+            }
             None => rounds::has_contributed(store, &job.id, &planned_job(job)?, agency).await?,
         };
         if has_contributed {

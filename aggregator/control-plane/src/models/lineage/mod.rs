@@ -4,8 +4,8 @@
 //! Local and remote calls share this code. `tributary-model-files` defines a lineage and what a model inherits. This
 //! module does not decide who may use a dataset.
 
-mod attendance;
 mod dataset;
+mod participation;
 mod rounds;
 pub mod sources;
 #[cfg(test)]
@@ -22,7 +22,7 @@ use tributary_value::calendar::{format_utc, format_utc_date};
 use tributary_wire::control::LineageSubject;
 use tributary_wire::limits::MAX_MESSAGE_BYTES;
 
-use self::attendance::{Attendance, ReadMode};
+use self::participation::{Attendance, ReadMode};
 use crate::error::OperationError;
 use crate::jobs::archived::ArchiveSummary;
 use crate::jobs::{StoredJob, job_names};

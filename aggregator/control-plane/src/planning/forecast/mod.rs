@@ -15,7 +15,7 @@ use tributary_job::{JobSpec, Plan};
 use self::cost::{ComposedCost, Pricer};
 pub use self::spending::Spending;
 use crate::catalogue::Entry;
-use crate::jobs::open_settings::short_list;
+use crate::jobs::omitted_settings::short_list;
 
 /// The budget that is assumed where an agency publishes none: the default of `dataset add`.
 const DEFAULT_BUDGET: Budget = Budget { epsilon: 4.0, delta: 1e-6, remaining: None };

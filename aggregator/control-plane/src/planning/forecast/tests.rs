@@ -87,7 +87,11 @@ fn study_overrun_is_certain_only_if_the_lower_bound_exceeds_the_limit() {
     assert_eq!(certainties(1.9, (0.0, 0.0)), [true, false, false]);
     assert!(certainties(2.3, (0.0, 0.0)).is_empty());
     assert_eq!(certainties(2.3, (0.2, 0.25)), [true], "the cost of finished jobs is certain");
-    assert_eq!(certainties(2.3, (0.0, 0.25)), [false], "the cost of unfinished jobs is only an estimate");
+    assert_eq!(
+        certainties(2.3, (0.0, 0.25)),
+        [false],
+        "the cost of unfinished jobs is only an estimate"
+    );
 }
 
 #[test]

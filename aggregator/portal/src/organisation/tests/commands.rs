@@ -8,7 +8,7 @@ use tributary_store::access::codes::MAX_WRONG_CODES;
 use tributary_store::access::sessions::StoredSession;
 use tributary_transport::EnrolmentToken;
 
-use super::scene::{Page, SignInFixture, WITH_SECRET};
+use super::fixture::{Page, SignInFixture, WITH_SECRET};
 
 /// Starts a device flow and returns its code and secret.
 async fn begin(fixture: &SignInFixture) -> (String, String) {

@@ -7,7 +7,7 @@ use tracing::Dispatch;
 use tributary_control_plane::identity::sign_in::limits::MAX_LOG_LINES;
 use tributary_control_plane::unix_now;
 
-use super::scene::{SignInFixture, WITH_SECRET};
+use super::fixture::{SignInFixture, WITH_SECRET};
 
 #[tokio::test]
 async fn replayed_callback_is_redeemed_once_and_logging_is_throttled() {

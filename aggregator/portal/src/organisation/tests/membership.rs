@@ -11,7 +11,7 @@ use tributary_store::{JobState, Offer};
 use tributary_wire::Text;
 use tributary_wire::control::ProjectChange;
 
-use super::scene::{SignInFixture, WITH_SECRET};
+use super::fixture::{SignInFixture, WITH_SECRET};
 use crate::fixtures::projects::{ADA, apply_change, project_toml};
 
 const JOB: &str = include_str!("../../../../../simulations/scenarios/toy-job.toml");

@@ -1,12 +1,12 @@
 //! HTTP tests of the organisation's sign-in against a mock provider.
 
 mod commands;
+mod fixture;
 mod floods;
 mod membership;
 mod people;
 mod providers;
 mod refusals;
-mod scene;
 
 use super::{SIGN_IN_PATH, safe_return_path};
 

@@ -7,7 +7,7 @@ use tributary_store::{NewCertificate, Offer};
 use tributary_transport::{Fingerprint, Member};
 use tributary_wire::control::Revoke;
 
-use super::scene::{SignInFixture, WITH_SECRET};
+use super::fixture::{SignInFixture, WITH_SECRET};
 
 #[tokio::test]
 async fn sign_in_returns_to_the_requested_page_across_processes() {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tributary_control_plane::identity::sign_in::SignIn;
 use tributary_control_plane::unix_now;
 
-use super::scene::{Page, SignInFixture, WITH_SECRET};
+use super::fixture::{Page, SignInFixture, WITH_SECRET};
 use crate::fixtures::sign_in::Key;
 
 /// Starts a fixture whose provider advertises `endpoint` at `path` in its discovery document.

@@ -6,7 +6,7 @@ use jsonwebtoken::{EncodingKey, Header};
 use serde_json::{Value, json};
 use tributary_control_plane::unix_now;
 
-use super::scene::{Page, SignInFixture, WITH_SECRET};
+use super::fixture::{Page, SignInFixture, WITH_SECRET};
 use crate::fixtures::sign_in::Key;
 
 /// Signs in with the ID token that `sign` creates from the default claims.
@@ -101,12 +101,16 @@ async fn callback_is_single_use_and_bound_to_the_initiating_browser() {
     let begin_sign_in = async || {
         fixture.visit_provider("", &json!({}), |claims| fixture.provider.key.sign(claims)).await
     };
-    let ((query, cookie), (other_query, other_cookie)) = (begin_sign_in().await, begin_sign_in().await);
+    let ((query, cookie), (other_query, other_cookie)) =
+        (begin_sign_in().await, begin_sign_in().await);
     for wrong in ["", other_cookie.as_str(), cookie.replace("::", ":operator:").as_str()] {
         fixture.callback(&query, wrong).await.assert_refused("not started in this browser");
     }
     let wrong_state_page = fixture.callback("error=call+555&state=00", &cookie).await;
-    assert!(wrong_state_page.status() == 400 && !wrong_state_page.0.contains("call 555"), "{wrong_state_page:?}");
+    assert!(
+        wrong_state_page.status() == 400 && !wrong_state_page.0.contains("call 555"),
+        "{wrong_state_page:?}"
+    );
     let state = query.split_once('&').unwrap().1;
     let declined =
         fixture.callback(&format!("error=no&error_description=%3Cb%3E&{state}"), &cookie).await;

@@ -49,10 +49,13 @@ pub async fn page(
     if is_empty {
         return render_page(&visitor, &own_studies, &input, None, &intro_note()).await;
     }
-    let (task_visitor, task_input, task_entries) = (visitor.clone(), input.clone(), entries.clone());
+    let (task_visitor, task_input, task_entries) =
+        (visitor.clone(), input.clone(), entries.clone());
     let prepared = run_throttled(async move {
-        let prepared_query = query_form::prepare_query(&task_visitor, &task_input, &task_entries).await?;
-        query_form::preview_query(&task_visitor, prepared_query, &task_entries, Reuse::Allowed).await
+        let prepared_query =
+            query_form::prepare_query(&task_visitor, &task_input, &task_entries).await?;
+        query_form::preview_query(&task_visitor, prepared_query, &task_entries, Reuse::Allowed)
+            .await
     });
     let preview_markup = match prepared.await? {
         Ok(QueryPreview::Known { job, is_done: true }) => {

@@ -67,7 +67,8 @@ impl RepeatedQuery {
 /// # Errors
 /// If the job is not a query or too few agencies remain, or on a store error.
 pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, ErrorPage> {
-    let ((_, token), task_visitor, job_id) = (visitor.require_member()?, visitor.clone(), id.clone());
+    let ((_, token), task_visitor, job_id) =
+        (visitor.require_member()?, visitor.clone(), id.clone());
     let prepared = run_throttled(async move {
         let RepeatedQuery { query: prepared_query, entries, reuse, .. } =
             RepeatedQuery::load(&task_visitor.view(), &job_id).await?;

@@ -315,7 +315,8 @@ impl Hub {
             if session_studies.id != session.id {
                 *session_studies = SessionStudies { id: session.id, ..SessionStudies::default() };
             }
-            let SessionStudies { next_index: next, withheld, outdated, joined, .. } = session_studies;
+            let SessionStudies { next_index: next, withheld, outdated, joined, .. } =
+                session_studies;
             outdated.retain(|index| {
                 let Some(known_study) = all.get_mut(*index) else { return false };
                 let is_offered = known_study.study.until >= today

@@ -197,8 +197,7 @@ impl HubFixture {
             let (frames, received) = frame_queue();
             let (agency, address) = (agency.to_owned(), "?".to_owned());
             let close_guard = oneshot::channel().0;
-            let opened =
-                FromSession::Opened { id, agency, address, hello, frames, close_guard };
+            let opened = FromSession::Opened { id, agency, address, hello, frames, close_guard };
             self.hub.on_session(opened).await.unwrap();
             self.received.push(received);
         }

@@ -58,8 +58,10 @@ fn a_column_that_is_constant_in_each_group_has_no_difference() {
 
 #[test]
 fn a_weight_counts_like_copies_of_its_record() {
-    let weighted: Vec<Row> =
-        fixed_rows().into_iter().map(|[time, event, arm, stage, _]| [time, event, arm, stage, stage + 1.0]).collect();
+    let weighted: Vec<Row> = fixed_rows()
+        .into_iter()
+        .map(|[time, event, arm, stage, _]| [time, event, arm, stage, stage + 1.0])
+        .collect();
     let copies: Vec<Row> = weighted.iter().flat_map(|row| vec![*row; row[4] as usize]).collect();
     let rows = |options, rows: &[Row]| {
         analyse(options, rows, 0.0, &mut Random(0)).unwrap().json["rows"]

@@ -14,7 +14,7 @@ use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 use crate::sql::{Query, query, query_as, query_scalar};
-use crate::values::objects::{Objects, new_folder_name};
+use crate::values::objects::{Objects, random_name};
 
 /// Maximum wait at startup for an unresponsive object store, if the state has used that location before.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
@@ -228,7 +228,7 @@ impl Store {
 
 /// Writes a new marker file. Returns the marker and a statement that records it, unless the state already has a marker.
 pub(crate) async fn new_binding(objects: &Objects) -> Result<(String, Query), StoreError> {
-    let marker = new_folder_name()?;
+    let marker = random_name()?;
     objects.put_marker(&marker).await?;
     let insert = query(
         "INSERT INTO object_store (one, marker, location) VALUES (1, $1, $2) ON CONFLICT DO NOTHING",

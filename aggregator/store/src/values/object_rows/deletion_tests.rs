@@ -76,7 +76,11 @@ async fn pending_deletion_blocks_writes_of_that_object_only() {
                 let answer = deletions.recv().await.unwrap();
                 assert_blocked().await;
                 store.commit("j", &other_object_commit).await.unwrap();
-                assert_eq!(store.sweep_objects().await.unwrap(), 0, "a second sweep must skip an object that is being deleted");
+                assert_eq!(
+                    store.sweep_objects().await.unwrap(),
+                    0,
+                    "a second sweep must skip an object that is being deleted"
+                );
                 answer.send(status).unwrap();
             };
             let (swept, ()) = tokio::join!(store.sweep_objects(), during_deletion);

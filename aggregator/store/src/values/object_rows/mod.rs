@@ -15,7 +15,7 @@ use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 use crate::sql::{Query, Row, Transaction, array, map_rows, query, query_scalar};
-use crate::values::objects::{ObjectHash, Objects, new_folder_name, object_name};
+use crate::values::objects::{ObjectHash, Objects, object_name, random_name};
 use crate::values::piecewise::{self, PiecewiseValue};
 
 /// Retention time of an unreferenced object.
@@ -53,7 +53,7 @@ impl Store {
         if select_folder().fetch_optional(&self.pool).await?.is_none() {
             let insert =
                 "INSERT INTO object_folder (one, name) VALUES (1, $1) ON CONFLICT DO NOTHING";
-            query(insert).bind(new_folder_name()?).execute(&self.pool).await?;
+            query(insert).bind(random_name()?).execute(&self.pool).await?;
         }
         let objects = Some(objects.with_prefix(select_folder().fetch_one(&self.pool).await?));
         Ok(Self { objects, ..self })

@@ -79,7 +79,7 @@ impl Objects {
     /// From the first operation that fails.
     pub async fn probe(&self) -> Result<(), StoreError> {
         let probe = self.clone().with_prefix("probe".to_owned());
-        let bytes = new_folder_name()?.into_bytes();
+        let bytes = random_name()?.into_bytes();
         let (name, size) = (object_name(&bytes), bytes.len());
         probe.put(&name, bytes).await?;
         probe.read(&name, size as u64).await?;
@@ -226,7 +226,7 @@ pub(crate) fn object_name(bytes: &[u8]) -> ObjectHash {
 
 /// Returns a random name for a state's folder. Such names also serve as marker names and as the content of test
 /// objects.
-pub(crate) fn new_folder_name() -> Result<String, StoreError> {
+pub(crate) fn random_name() -> Result<String, StoreError> {
     let mut name = [0; 8];
     aws_lc_rs::rand::fill(&mut name)
         .map_err(|_| StoreError::Corrupt("the system's random numbers"))?;

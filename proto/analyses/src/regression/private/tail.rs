@@ -90,7 +90,8 @@ impl Tail {
 /// Returns the number of units in a tail with this index, by weighted least squares, and the chi-square of that fit.
 fn fit_units(bins: &[f64], noise: f64, index: f64) -> (f64, f64) {
     let ratio = libm::pow(norm_bin_end(0) / norm_bin_end(1), index);
-    let (mut share, mut squared_shares, mut products, mut squared_counts) = (1.0 - ratio, 0.0, 0.0, 0.0);
+    let (mut share, mut squared_shares, mut products, mut squared_counts) =
+        (1.0 - ratio, 0.0, 0.0, 0.0);
     for count in bins {
         let weight = 1.0 / (noise * noise + count.max(1.0));
         squared_shares += weight * share * share;

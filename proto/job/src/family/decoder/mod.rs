@@ -155,7 +155,7 @@ impl Family for Decoder {
     }
 
     fn trained_by(&self) -> TrainedBy<'_> {
-        TrainedBy::Program
+        TrainedBy::Libtorch
     }
 
     fn memory(&self, data: &DataSpec) -> Memory {
@@ -233,7 +233,10 @@ mod tests {
             assert!(names.contains(&"model.layers.1.mlp.gate_proj.weight"));
             assert!(names.contains(&"model.layers.0.self_attn.o_proj.weight"));
             assert_eq!(names.contains(&"model.norm.bias"), norm == NormKind::Layer);
-            assert!(!names.contains(&"lm_head.weight"), "the output projection must share the embedding's weights");
+            assert!(
+                !names.contains(&"lm_head.weight"),
+                "the output projection must share the embedding's weights"
+            );
             let expected = 13 * 8 + 2 * (4 * 64 + 3 * 96 + 2 * norms * 8) + norms * 8;
             assert_eq!(layout.total(), expected);
             assert_eq!(model.parameters(17, 13), Some(expected as u64));

@@ -38,7 +38,8 @@ impl Encoder {
         require(!self.pairs || self.trains_adapters(), "model.lora.layers", problem)?;
         match self.masking {
             Some(share) if !MASKING.contains(&share) => {
-                let problem = format!("{share}: must be between {} and {}", MASKING.start(), MASKING.end());
+                let problem =
+                    format!("{share}: must be between {} and {}", MASKING.start(), MASKING.end());
                 Err(SpecError::new("model.masking", problem))
             }
             Some(_) if self.base.is_some() => {

@@ -116,7 +116,10 @@ mod tests {
             assert!(names.contains(&"bert.encoder.layer.1.attention.output.LayerNorm.weight"));
             assert_eq!(names.contains(&"cls.predictions.bias"), masking.is_some());
             assert_eq!(names.contains(&"classifier.weight"), masking.is_none());
-            assert!(!names.contains(&"cls.predictions.decoder.weight"), "the output projection must share the word embedding's weights");
+            assert!(
+                !names.contains(&"cls.predictions.decoder.weight"),
+                "the output projection must share the word embedding's weights"
+            );
             let values = layout.initial_parameters(1);
             for tensor in layout.tensors() {
                 let tensor_values = &values[tensor.offset..tensor.offset + tensor.len()];

@@ -172,7 +172,11 @@ impl Family for Encoder {
     }
 
     fn trained_by(&self) -> TrainedBy<'_> {
-        if self.lora.is_some() && !self.pairs { TrainedBy::Texts(self) } else { TrainedBy::Program }
+        if self.lora.is_some() && !self.pairs {
+            TrainedBy::Texts(self)
+        } else {
+            TrainedBy::Libtorch
+        }
     }
 
     fn memory(&self, data: &DataSpec) -> Memory {

@@ -206,7 +206,8 @@ mod tests {
         };
         let take_base = |network: &mut Graph| network.base.take().unwrap();
         assert!(
-            error_after(&|network| drop(take_base(network))).contains("there is no tensor \"body\"")
+            error_after(&|network| drop(take_base(network)))
+                .contains("there is no tensor \"body\"")
         );
         let unread = error_after(&|network| {
             let mut changed = take_base(network);

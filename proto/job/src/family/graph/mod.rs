@@ -190,7 +190,7 @@ impl Family for Graph {
     }
 
     fn trained_by(&self) -> TrainedBy<'_> {
-        TrainedBy::Program
+        TrainedBy::Libtorch
     }
 
     fn memory(&self, _: &DataSpec) -> Memory {

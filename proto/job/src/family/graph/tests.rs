@@ -334,7 +334,14 @@ fn memory_and_time_follow_from_the_steps() {
     let second_conv_outputs = 64 * 14 * 14;
     // The unfolded windows that the convolutions keep for their gradients count half.
     let windows = (28 * 28 * 9 + 14 * 14 * 32 * 9) / 2;
-    let activation_count = 784 + 3 * first_conv_outputs + 32 * 14 * 14 + 3 * second_conv_outputs + 64 + 2 * 64 + 10 + windows;
+    let activation_count = 784
+        + 3 * first_conv_outputs
+        + 32 * 14 * 14
+        + 3 * second_conv_outputs
+        + 64
+        + 2 * 64
+        + 10
+        + windows;
     let pools = 32 * 14 * 14 * 4 + 64 * 16 * 16;
     let multiply_adds = first_conv_outputs * 9 + second_conv_outputs * 32 * 9 + 640 + pools;
     assert_eq!(

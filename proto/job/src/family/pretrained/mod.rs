@@ -236,7 +236,7 @@ impl Family for Pretrained {
     }
 
     fn trained_by(&self) -> TrainedBy<'_> {
-        TrainedBy::Program
+        TrainedBy::Libtorch
     }
 
     fn memory(&self, data: &DataSpec) -> Memory {

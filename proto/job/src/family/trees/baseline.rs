@@ -5,7 +5,7 @@
 //! which scales this baseline. On public datasets, a single score ranks records as accurately as a separate output per
 //! interval, which would spread the noise over many outputs. Only `+ - * /` on f64 are used, in a fixed order.
 
-use super::learn::{MIN_SHARE, PRIOR};
+use super::estimates::{MIN_SHARE, PRIOR};
 
 /// The cumulative hazard per interval before any data is seen.
 pub(super) const INITIAL_HAZARD: f32 = 0.1;

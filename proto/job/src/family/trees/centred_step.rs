@@ -7,9 +7,9 @@
 use super::centred::CentredContrasts;
 use super::contrasts::LeafContrast;
 use super::draw::{mean_excess, probabilities_from_evidence};
+use super::estimates::Outcomes;
 use super::forest::{FEATURE_STATS_LEN, Forest, MOMENTUM, SPLIT_LEN};
 use super::grow::{ForestGrower, Step};
-use super::learn::Outcomes;
 
 /// Minimum mean number of splits per column before the evidence affects how often a column is drawn.
 const MIN_EVALUATIONS: f32 = 2.0;

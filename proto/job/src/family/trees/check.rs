@@ -61,8 +61,7 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
     let candidates_problem = "private modes add every drawn tree, because all share the noise: leave it out, or use mode \"none\"";
     errors.require(is_valid, "model.candidates", candidates_problem);
     let is_plain_sgd = training.optimiser == OptimiserKind::Sgd && training.momentum == 0.0;
-    let unsupported_problem =
-        "has no meaning with trees, whose leaf values are computed directly from each round's sum: leave it out";
+    let unsupported_problem = "has no meaning with trees, whose leaf values are computed directly from each round's sum: leave it out";
     for (field, is_unset) in [
         ("training.optimiser", is_plain_sgd),
         ("training.server", training.server.is_none()),

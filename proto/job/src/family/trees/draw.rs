@@ -71,8 +71,11 @@ impl SplitRng {
         let splits_by_rank = draw_of_ten < trees.sum_kind().ranked_splits_in_ten();
         let subset_seed = -((self.next_u32() % (MAX_EXACT_INTEGER - 1) + 1) as f32);
         let is_numeric = columns.get(column).is_none_or(|values| *values == 0);
-        let cut =
-            if is_numeric || splits_by_rank { cuts[column * CUTS + cut_index] } else { subset_seed };
+        let cut = if is_numeric || splits_by_rank {
+            cuts[column * CUTS + cut_index]
+        } else {
+            subset_seed
+        };
         [column as f32, cut, (self.next_u32() % 2) as f32]
     }
 }

@@ -6,8 +6,8 @@ use super::Trees;
 use super::baseline;
 use super::bins::bins;
 use super::draw::{SplitRng, column_probabilities};
+use super::estimates::{self, Outcomes, uniform_cuts};
 use super::forest::{CUTS, Shape};
-use super::learn::{self, Outcomes, uniform_cuts};
 use super::marginals;
 use super::method::SumKind;
 use crate::spec::{DataSpec, TrainingSpec};
@@ -129,7 +129,7 @@ impl ForestGrower {
                 parameters[self.shape.curvature()] = marginals::curvature_of_count(moments, noise);
             }
         } else {
-            learn::store_estimates(
+            estimates::store_estimates(
                 &self.trees,
                 self.shape,
                 self.outcomes,

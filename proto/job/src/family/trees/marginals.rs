@@ -7,8 +7,8 @@
 
 use super::Trees;
 use super::bins::bins;
+use super::estimates::{Outcomes, order_by_principal_component, quantile_cuts};
 use super::forest::{CUTS, Shape};
-use super::learn::{Outcomes, order_by_principal_component, quantile_cuts};
 use super::method::Method;
 use crate::arithmetic::ln_ratio;
 

@@ -97,7 +97,7 @@ fn shares_between(counts: &[usize], left_fraction: impl Fn(usize) -> f64) -> Vec
 
 #[cfg(test)]
 mod tests {
-    use super::super::learn::quantile_cuts;
+    use super::super::estimates::quantile_cuts;
     use super::*;
 
     #[test]

@@ -54,7 +54,8 @@ impl Predecessor {
     /// is incompatible with the new job.
     pub fn verify(new: &Manifest, manifest: &[u8], certificate: &[u8]) -> Result<Self, StartError> {
         let to_error = |e: &dyn std::fmt::Display| StartError(e.to_string());
-        let start = new.start.as_ref().ok_or_else(|| to_error(&"the new job's manifest names none"))?;
+        let start =
+            new.start.as_ref().ok_or_else(|| to_error(&"the new job's manifest names none"))?;
         if JobHash::from_canonical(manifest).to_string() != start.job {
             return Err(StartError(format!("this is not the manifest of job {}", start.job)));
         }
@@ -219,7 +220,9 @@ impl Job {
             (None, Some(start)) => {
                 return Err(StartError(format!("the state of job {} is not available", start.job)));
             }
-            (Some(_), None) => return Err(StartError("the new job's manifest names none".to_owned())),
+            (Some(_), None) => {
+                return Err(StartError("the new job's manifest names none".to_owned()));
+            }
         };
         let is_forest = self.plan().forest_grower.is_some();
         if !is_forest && parameters.len() != fresh.parameters.len()

@@ -219,13 +219,19 @@ impl QuerySpec {
                 for (at, measure) in tally.measures().enumerate() {
                     let value = match measure {
                         // The last band holds missing values.
-                        Measure::Rows if table_layout.bands > 1 && band + 1 == table_layout.bands => 0.0,
+                        Measure::Rows
+                            if table_layout.bands > 1 && band + 1 == table_layout.bands =>
+                        {
+                            0.0
+                        }
                         Measure::Rows | Measure::Product(_, [0, 0]) => rows_per_band,
                         // A uniform value in `[-1, 1]` has a mean square of one third.
                         Measure::Product(_, [2, 0] | [0, 2]) => rows_per_band / 3.0,
                         Measure::Product(..) | Measure::Missing(_) => 0.0,
                     };
-                    if let Some(sum) = sums.get_mut(table_layout.offset + band * table_layout.measures + at) {
+                    if let Some(sum) =
+                        sums.get_mut(table_layout.offset + band * table_layout.measures + at)
+                    {
                         *sum = value;
                     }
                 }

@@ -54,7 +54,10 @@ fn small_groups_are_merged_under_noise() {
     let (low, high) = within.unwrap();
     assert_eq!(value, Some(223.0));
     let width = 2.0 * 1.96 * 10.0 * 3.0_f64.sqrt();
-    assert!((high - low - width).abs() < 2.0, "the interval must reflect the noise of three groups: {low} {high}");
+    assert!(
+        (high - low - width).abs() < 2.0,
+        "the interval must reflect the noise of three groups: {low} {high}"
+    );
     // With little noise, the minimum group size is ten rows.
     let shown = spec.answer(&total, noisy(0.1)).unwrap();
     assert_eq!(names(&shown), ["EWR", "JFK", "LGA", OTHERS]);

@@ -52,7 +52,7 @@ impl DefaultSettings {
 
 /// The settings that a job file omits and that get derived defaults.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct OpenSettings {
+pub struct OmittedSettings {
     rounds: bool,
     learning_rate: bool,
     /// Optimiser, momentum and final learning rate, if the file sets no optimiser setting at all.
@@ -69,13 +69,13 @@ pub struct OpenSettings {
 }
 
 /// Jobs with equal values are equal, whether those were explicit or defaults.
-impl PartialEq for OpenSettings {
+impl PartialEq for OmittedSettings {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl OpenSettings {
+impl OmittedSettings {
     /// Finds the open settings. `lacks` reports whether the file omits a (section, key).
     pub(super) fn from_model(model: &ModelSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
         let optimiser_keys = ["final_learning_rate", "momentum", "optimiser", "optimizer"];
@@ -169,7 +169,7 @@ impl JobSpec {
     pub fn resolve_defaults(&mut self, declared: &[u64]) -> Option<String> {
         self.fill_open(declared.iter().fold(0, |sum, records| sum.saturating_add(*records)));
         let chosen = self.describe_defaults();
-        self.open = OpenSettings::default();
+        self.open = OmittedSettings::default();
         chosen
     }
 
@@ -264,7 +264,7 @@ impl JobSpec {
         }
         self.open.trees.take_from(self, resolved);
         self.open.noise.take_from(self, resolved);
-        self.open = OpenSettings::default();
+        self.open = OmittedSettings::default();
     }
 
     /// Describes the chosen defaults in job file syntax.

@@ -57,7 +57,9 @@ impl LabelFields {
         let column = &self.column;
         let example = |rest: &str| format!("label = {{ column = {column:?}, {rest} }}");
         match (positive.take(), negative.take(), classes.take(), is_number) {
-            (Some(positive), negative, None, false) => Ok(LabelValues::Binary { positive, negative }),
+            (Some(positive), negative, None, false) => {
+                Ok(LabelValues::Binary { positive, negative })
+            }
             (None, None, Some(classes), false) => Ok(LabelValues::Classes(classes)),
             (None, None, None, true) => match (*min, *max, *counts) {
                 (Some(min), Some(max), false) => Ok(LabelValues::Number { min, max }),
@@ -80,9 +82,11 @@ impl LabelFields {
                 example("min = 0, max = 250"),
                 example("counts = true, max = 40"),
             )),
-            _ => Err("data.label: needs either positive (and optionally negative), or classes, or the \
+            _ => Err(
+                "data.label: needs either positive (and optionally negative), or classes, or the \
                       bounds of a number (min and max), or counts with max"
-                .to_owned()),
+                    .to_owned(),
+            ),
         }
     }
 }

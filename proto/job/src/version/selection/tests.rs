@@ -59,8 +59,16 @@ fn before_version_9_only_clamped_counts_cause_a_warning() {
             kind.name()
         );
         assert!(found.starts_with(&wanted) && found.contains("upgraded"), "{found}");
-        assert_eq!(warning_for(&large, false), None, "{kind:?}: a sum below the clamp must give no warning");
-        assert_eq!(warning_for(&small, true), None, "{kind:?}: tables too small to reach the clamp must give no warning");
+        assert_eq!(
+            warning_for(&large, false),
+            None,
+            "{kind:?}: a sum below the clamp must give no warning"
+        );
+        assert_eq!(
+            warning_for(&small, true),
+            None,
+            "{kind:?}: tables too small to reach the clamp must give no warning"
+        );
     }
     assert_eq!(warning(large.main(), 100, true), None);
     let newest = |records| Version::known_for(&spec, &[records; 100], false, 10);

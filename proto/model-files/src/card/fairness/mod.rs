@@ -3,7 +3,7 @@
 //! The aggregator supplies the waiver and the number of earlier jobs; this module holds all text about them. Everything
 //! else is derived from the certified sums in the job's state. Storage and authorisation are left to callers.
 
-mod lines;
+mod criteria;
 mod section;
 mod tables;
 
@@ -18,7 +18,7 @@ use tributary_render::{Text, escape_markdown};
 
 use crate::legacy;
 
-pub use lines::Line;
+pub use criteria::Line;
 
 /// The results of a job's fairness evaluation.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use tributary_job::spec::printable;
 use tributary_render::groups::{Bar, bars};
 use tributary_render::{Section, Text, escape_markdown, format_sections};
 
-use super::lines::verdict_name;
+use super::criteria::verdict_name;
 use super::{Fairness, Line};
 
 impl Fairness {

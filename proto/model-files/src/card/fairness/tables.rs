@@ -7,7 +7,7 @@ use tributary_job::fairness::{AgencyPart, Attribution, GroupFigure, GroupFigures
 use tributary_render::Table;
 
 use super::Fairness;
-use super::lines::metric_label;
+use super::criteria::metric_label;
 use crate::card::text::format_with_margin;
 use crate::legacy;
 

@@ -262,7 +262,11 @@ fn release_names_agencies_only_if_the_job_permits_it() {
         assert_eq!(released.clone().into_released(), released);
         assert_eq!(released.terms, released.inherited_terms(&released.earlier));
         let text = released.to_string();
-        assert_eq!(text.contains("4 agencies  -     -        1 of 1 rounds"), !may_name_agencies, "{text}");
+        assert_eq!(
+            text.contains("4 agencies  -     -        1 of 1 rounds"),
+            !may_name_agencies,
+            "{text}"
+        );
     }
 }
 
@@ -291,8 +295,9 @@ fn bom_rounds_epsilon_up() {
 #[test]
 fn trailing_evaluation_rounds_are_not_counted() {
     let job = job(|_| ());
-    let model_rounds =
-        |completed| Lineage::rounds_seen(&job, &ModelState { completed, ..job.initial_state() });
+    let model_rounds = |completed| {
+        Lineage::contributing_rounds(&job, &ModelState { completed, ..job.initial_state() })
+    };
     assert_eq!([0, 1, 2, 3, 4, 5, 10].map(model_rounds), [0, 1, 2, 3, 3, 5, 9]);
 }
 

@@ -13,8 +13,8 @@ use super::{Attack, AttackKind, classes};
 use crate::draws::{stream, uniform};
 use crate::error::{SimulationError, write_file};
 use crate::tables::data::DataDir;
-use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::{TextTable, add_line, cells};
+use crate::tables::user_tables::TableFile;
 
 /// Poisons this run's generated tables. For a backdoor, also writes a copy of the test records that are not in the
 /// target class, with the trigger inserted and the target class as their label. A model's accuracy on them is the

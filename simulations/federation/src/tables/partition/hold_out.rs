@@ -9,8 +9,8 @@ use super::writing::TableWriter;
 use crate::draws::{stream, uniform};
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
-use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::TextTable;
+use crate::tables::user_tables::TableFile;
 
 /// Writes `<agency>/train.csv` and a common `test.csv` into `to`, from one table for each of the job's agencies. All
 /// rows of a person go to the same split. The split is the same for every seed, so that runs can be compared.

@@ -17,8 +17,8 @@ use tributary_job::spec::{DataSpec, MAX_SIMULATED_AGENCIES, SecureAggregationSpe
 
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
-use crate::tables::own_tables::{NumberColumns, TableFile, TableFormat, is_table};
 use crate::tables::text_table::TextTable;
+use crate::tables::user_tables::{NumberColumns, TableFile, TableFormat, is_table};
 use assignment::{HELD_OUT, assign_rows};
 pub(crate) use hold_out::hold_out;
 use rows::Rows;

@@ -243,7 +243,10 @@ fn quantity_skew_leaves_no_agency_empty() {
         (sizes.iter().copied().min().unwrap(), sizes.iter().copied().max().unwrap())
     };
     let ((smallest, largest), (_, largest_without_skew)) = (size_range(0.1), size_range(1e5));
-    assert!(smallest >= 1 && largest > 160 && largest_without_skew < 45, "{smallest} {largest} {largest_without_skew}");
+    assert!(
+        smallest >= 1 && largest > 160 && largest_without_skew < 45,
+        "{smallest} {largest} {largest_without_skew}"
+    );
 }
 
 /// Uses more agencies than the usual limit on open files, with one or two records each.

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use tributary_data::source::Row;
 
 use crate::error::{SimulationError, make_folder, write_file};
-use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::{TextTable, add_line, cells};
+use crate::tables::user_tables::TableFile;
 
 /// Buffered bytes at which all tables are flushed.
 const MAX_BUFFERED_BYTES: usize = 64 << 20;

@@ -94,8 +94,11 @@ pub fn run(
     let training_files = job.agencies.iter().map(|agency| data.train(agency));
     // The inputs of the cache keys that version 0.1.0 computed, so that its results are reused. `LegacyKeys` describes
     // the three elements.
-    let legacy_keys =
-        ("tributary/inventory/v1", " Federated", [data.test()].into_iter().chain(training_files).collect());
+    let legacy_keys = (
+        "tributary/inventory/v1",
+        " Federated",
+        [data.test()].into_iter().chain(training_files).collect(),
+    );
     let (runs, failure) =
         runner.run_by_seed(&cells, legacy_keys, on_status, |sweep_cell, run, on_status| {
             agencies.train(sweep_cell, run, on_status)

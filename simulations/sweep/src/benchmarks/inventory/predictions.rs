@@ -78,7 +78,8 @@ pub fn fit_offset((probabilities, labels): &Predictions) -> f64 {
 /// Adds each agency's offset to the logits of its predictions.
 pub fn apply_offsets(predictions: &[Predictions], offsets: &[f64]) -> Vec<Predictions> {
     let shifted = |((probabilities, labels), offset): (&Predictions, &f64)| {
-        let shifted_probabilities = probabilities.iter().map(|p| sigmoid(logit(*p) + offset) as f32);
+        let shifted_probabilities =
+            probabilities.iter().map(|p| sigmoid(logit(*p) + offset) as f32);
         (shifted_probabilities.collect(), labels.clone())
     };
     predictions.iter().zip(offsets).map(shifted).collect()

@@ -84,8 +84,9 @@ pub(in crate::source) fn unpack(
         }
         error => decompression_error(file_kind, error.into()),
     })?;
-    let wrong_size =
-        || decompression_error(file_kind, io::Error::other("a member does not have its declared size"));
+    let wrong_size = || {
+        decompression_error(file_kind, io::Error::other("a member does not have its declared size"))
+    };
     let mut remaining = member.size();
     loop {
         let mut chunk = Vec::with_capacity(remaining.min(CHUNK_BYTES) as usize);

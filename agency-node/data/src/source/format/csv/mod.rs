@@ -284,7 +284,7 @@ impl<R: Read> Table for CsvTable<R> {
             text_rule: multiline.then_some(rule),
             quoting: None,
         };
-        let lost_texts = Some(lost).filter(|(rows, _)| multiline && *rows > 0);
+        let misread_multiline_rows = Some(lost).filter(|(rows, _)| multiline && *rows > 0);
         let blank = Some(self.blank).filter(|(rows, _)| *rows > 0);
         let structure = Structure {
             quotes: self.records.quotes,
@@ -294,7 +294,7 @@ impl<R: Read> Table for CsvTable<R> {
         Notes {
             dialect: Some(dialect),
             structure,
-            lost_texts,
+            misread_multiline_rows,
             blank_rows: blank,
             ..Notes::default()
         }

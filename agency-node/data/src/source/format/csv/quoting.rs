@@ -77,7 +77,7 @@ impl QuoteEvidence {
 
     /// Records a valid multi-line row of a table with `width` columns, so that the operator can be warned if it may
     /// have absorbed other rows.
-    pub(super) fn add_valid_text(
+    pub(super) fn add_valid_multiline_row(
         &mut self,
         row: &[u8],
         (delimiter, width): (u8, usize),
@@ -93,7 +93,7 @@ impl QuoteEvidence {
     }
 
     /// Records a row of several lines, given whether all of its marks are in proper places.
-    pub(super) fn add_text(
+    pub(super) fn add_multiline_row(
         &mut self,
         row: &[u8],
         (is_proper, escape): (bool, Escape),

@@ -76,8 +76,12 @@ fn is_header(names: &[&[u8]], candidate_delimiter: u8, below: &[&[u8]]) -> bool 
     }
     let below: Vec<&[u8]> = below.iter().copied().filter(|line| !line.is_empty()).collect();
     let is_row = |line: &&[u8]| fits(line, candidate_delimiter, width);
-    let rows: Vec<_> =
-        below.iter().copied().filter(is_row).map(|line| split_cells(line, candidate_delimiter)).collect();
+    let rows: Vec<_> = below
+        .iter()
+        .copied()
+        .filter(is_row)
+        .map(|line| split_cells(line, candidate_delimiter))
+        .collect();
     let has_numbers = |at: usize| {
         let numbers = rows.iter().filter(|row| row.get(at).copied().is_some_and(is_number));
         2 * numbers.count() > rows.len()

@@ -84,7 +84,8 @@ impl Chunk {
                         dictionary_values.codes(
                             index..index + 1,
                             (dictionary, new_cells),
-                            &put, store_code,
+                            &put,
+                            store_code,
                         );
                     }
                     Some(*code)

@@ -53,7 +53,9 @@ impl Kind {
             (Some(LogicalType::Timestamp(time)), _) if time.is_adjusted_to_u_t_c => {
                 Self::Instant(unit_ticks_per_second(time.unit))
             }
-            (Some(LogicalType::Timestamp(time)), _) => Self::Timestamp(unit_ticks_per_second(time.unit)),
+            (Some(LogicalType::Timestamp(time)), _) => {
+                Self::Timestamp(unit_ticks_per_second(time.unit))
+            }
             (None, ConvertedType::TIME_MILLIS) => Self::Time(1000),
             (None, ConvertedType::TIME_MICROS) => Self::Time(1_000_000),
             // The legacy converted types always denote UTC.
@@ -201,7 +203,9 @@ impl Values {
         macro_rules! codes {
             ($values:expr, $code:ident, |$value:ident| $key:expr) => {
                 for (at, $value) in indices.clone().zip($values.get(indices).unwrap_or_default()) {
-                    on_code(dictionary.$code($key, new_cells, |row, cell| put(self, at, (row, cell))));
+                    on_code(
+                        dictionary.$code($key, new_cells, |row, cell| put(self, at, (row, cell))),
+                    );
                 }
             };
         }

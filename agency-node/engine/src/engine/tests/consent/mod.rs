@@ -547,7 +547,8 @@ fn rounds_run_within_the_hours_and_the_job_waits_outside_of_them() {
     let hours = toml::from_str::<File>(text).unwrap().hours;
     let mut fixture = ConsentFixture::with_policy_change(|policy| policy.hours = hours);
     fixture.approve("2026-01-31T00:00:00Z");
-    let JobDecision::Refused { code, text, .. } = fixture.answer() else { panic!("accepted") }; assert_eq!(code, RefusalCode::OutsideHours);
+    let JobDecision::Refused { code, text, .. } = fixture.answer() else { panic!("accepted") };
+    assert_eq!(code, RefusalCode::OutsideHours);
     assert_eq!(text.as_str(), "until 2026-01-01T20:00:00Z");
     fixture.federation.time = time_at("2026-01-01T20:00:00Z");
     assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
@@ -582,7 +583,8 @@ fn roster_with_an_unpinned_agency_is_refused_and_details_stay_local() {
     // Pins all other agencies except the last, which stands for a fake agency added by the aggregator.
     fixture.consent.peers = fingerprints[1..4].iter().cloned().collect();
     fixture.sync_consent();
-    let JobDecision::Refused { code, text, .. } = fixture.answer() else { panic!("accepted") }; assert_eq!((code, text.as_str()), (RefusalCode::PolicyRoster, ""));
+    let JobDecision::Refused { code, text, .. } = fixture.answer() else { panic!("accepted") };
+    assert_eq!((code, text.as_str()), (RefusalCode::PolicyRoster, ""));
     let (agency, fingerprint) = &fingerprints[4];
     let note = fixture.federation.notes.iter().find(|n| n.contains(fingerprint)).unwrap();
     assert!(note.contains(&format!("{agency} with {fingerprint}")), "{note}");
@@ -661,7 +663,11 @@ fn job_that_ended_while_the_node_was_offline_is_listed_in_hello_and_closed() {
             fixture.federation.persisted[0].pop(),
             Some(StateChange::RequestClosed { .. })
         ));
-        assert_eq!(fixture.audit_event_kinds(), ["job-ended"], "the job's end must be written to the audit log only once");
+        assert_eq!(
+            fixture.audit_event_kinds(),
+            ["job-ended"],
+            "the job's end must be written to the audit log only once"
+        );
     }
     // The end of a job that is offered again and accepted is also audited only once.
     assert_eq!(waiting_jobs_in_hello(&mut fixture), [job]);

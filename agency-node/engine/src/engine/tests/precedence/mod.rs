@@ -183,8 +183,5 @@ fn reservation_with_a_charged_attempt_is_never_released() {
     federation.attempt(0, &epoch_facts, tributary_secagg::NodeSet::full(5));
     let mut ledger = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
     assert!(!ledger.is_unused(&job));
-    assert_eq!(
-        ledger.release_reservation(&job, &now().0, &identity(1)),
-        Err(BudgetError::InUse(job))
-    );
+    assert_eq!(ledger.free_reservation(&job, &now().0, &identity(1)), Err(BudgetError::InUse(job)));
 }

@@ -3,7 +3,7 @@
 //! A person writes the card. The table is opened to check that the columns exist, and is read to warn about bounds that
 //! equal its smallest or largest value, which the card would disclose.
 
-mod skeleton;
+mod template;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use tributary_process::{eprintln_hint, println_hint};
 use tributary_settings::Mistake;
 use tributary_settings::nearest::nearest;
 
-pub(crate) use self::skeleton::toml_key;
+pub(crate) use self::template::toml_key;
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::support::context::{self, command_event};
 use crate::data_dir::DataDir;
@@ -57,7 +57,7 @@ pub(super) async fn run_card_action(
         return publish(dir, &storage, row, file).await;
     }
     if action.new {
-        print!("{}{}", skeleton::introduction(name), card_template(row)?);
+        print!("{}{}", template::introduction(name), card_template(row)?);
         return Ok(());
     }
     let cards = storage.cards().await?;
@@ -182,7 +182,7 @@ pub(crate) async fn withdraw_card(
 /// Returns a card template for a table.
 pub(crate) fn card_template(row: &DatasetRow) -> anyhow::Result<String> {
     let columns = records(row)?.columns().with_context(|| row.path.clone())?;
-    Ok(skeleton::template_toml(columns.as_deref()))
+    Ok(template::template_toml(columns.as_deref()))
 }
 
 /// Warns about columns that the previous card (canonical text) hid and that jobs may now read.

@@ -102,7 +102,8 @@ async fn invalid_study_approval_is_not_stored() {
     )
     .await;
     let published = card("x = { about = \"a number\" }").remove("d").unwrap();
-    let (general_use, non_commercial_use) = ("\"permission\":\"GRU\"", "\"modifiers\":[\"NCU\"],\"permission\":\"GRU\"");
+    let (general_use, non_commercial_use) =
+        ("\"permission\":\"GRU\"", "\"modifiers\":[\"NCU\"],\"permission\":\"GRU\"");
     let restricted = published.replace(general_use, non_commercial_use);
     let storage = dir.storage().await.unwrap();
     storage.publish_card("d", 1, &restricted).await.unwrap();

@@ -44,13 +44,13 @@ pub struct Config {
     #[serde(default = "timeout")]
     pub statement_timeout_seconds: u32,
     /// How much of a researcher's query the database computes; `rows` if left out.
-    pub questions: Option<Questions>,
+    pub questions: Option<PushdownMode>,
 }
 
 /// How much of a researcher's query the database computes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-pub enum Questions {
+pub enum PushdownMode {
     /// The database sends every row, and the node computes the query.
     Rows,
     /// The database groups and sums all rows. The response time shows other parties roughly how many groups there are,

@@ -24,7 +24,7 @@ use tributary_data::query::pushdown;
 use tributary_data::records::{Origin, column_positions};
 use tributary_data::source::{Row, Table};
 
-pub use self::config::{Config, Questions, Tls};
+pub use self::config::{Config, PushdownMode, Tls};
 pub use self::connection::ignore_environment;
 use self::query_pushdown::PushdownSession;
 use self::reader::{Failure, RowRequest};
@@ -135,7 +135,7 @@ impl Origin for Database {
 
     fn database(&self, path: &Path) -> Result<Option<Box<dyn pushdown::Database>>, DataError> {
         let config = Config::load(path).map_err(DataError::Database)?;
-        if matches!(config.questions, None | Some(Questions::Rows)) {
+        if matches!(config.questions, None | Some(PushdownMode::Rows)) {
             return Ok(None);
         }
         Ok(Some(Box::new(PushdownSession::open(config)?)))

@@ -6,7 +6,7 @@ use tributary_data::source::{Row, Table as _};
 
 use super::Query;
 use super::command::without_terminator;
-use super::config::{Config, Questions};
+use super::config::{Config, PushdownMode};
 use super::reader::RowRequest;
 use super::statement::Source;
 use super::types::Type;
@@ -44,7 +44,7 @@ pub(super) struct PushdownSession {
 impl PushdownSession {
     pub(super) fn open(config: Config) -> Result<Self, DataError> {
         let text = without_terminator(config.query.trim()).to_owned();
-        let uses_indexes = config.questions == Some(Questions::Indexed);
+        let uses_indexes = config.questions == Some(PushdownMode::Indexed);
         let mut session = Self { query: Query::connect(config)?, agency_sql: text, uses_indexes };
         // In other encodings a cell may not convert to UTF-8, and the error would reveal that its row matched.
         let encoding_check = "SELECT current_setting('server_encoding') IN ('UTF8', 'LATIN1')";

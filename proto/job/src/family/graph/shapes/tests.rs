@@ -213,7 +213,12 @@ fn products_need_matrices_that_fit() {
     };
     let tensors: Tensors<'_> = &[("i", &[12, 5]), ("s", &[12, 3]), ("b", &[12])];
     assert_shape(&[&[1, 9, 5]], tensors, recurrent("lstm"), &[1, 9, 3]);
-    assert_rejected(&[&[1, 9, 5]], tensors, recurrent("gru"), "is [12, 3]: needs [3 * width, width]");
+    assert_rejected(
+        &[&[1, 9, 5]],
+        tensors,
+        recurrent("gru"),
+        "is [12, 3]: needs [3 * width, width]",
+    );
     assert_rejected(
         &[&[1, 9, 4]],
         tensors,

@@ -280,7 +280,9 @@ impl<R: Read> RecordReader<R> {
                         shape.is_proper_row() && (shape.line.has_quoted_cell || !quotes_all);
                     valid_row_lines += u64::from(is_row);
                     shapes.push(shape);
-                    lines > max_lines || (valid_row_lines + 1 == lines && suggests_stray_quote(valid_row_lines, width))
+                    lines > max_lines
+                        || (valid_row_lines + 1 == lines
+                            && suggests_stray_quote(valid_row_lines, width))
                 }
                 MultilineMode::SingleLine | MultilineMode::Standard(_) => true,
             };
@@ -304,7 +306,7 @@ impl<R: Read> RecordReader<R> {
         self.evidence.add(&shapes, self.lines.number());
         if let MultilineMode::Detect(_) = mode {
             let bytes = self.lines.slice(0, Some(last));
-            self.quotes.add_text(bytes, (is_proper, escape), self.lines.number());
+            self.quotes.add_multiline_row(bytes, (is_proper, escape), self.lines.number());
         }
         Ok(Some(last + 1))
     }

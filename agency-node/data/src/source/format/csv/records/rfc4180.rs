@@ -30,7 +30,7 @@ impl<R: Read> RecordReader<R> {
             *record = full_record;
             self.seen_multiline = true;
             let (bytes, number) = (self.lines.slice(0, Some(last.end)), self.lines.number());
-            self.quotes.add_valid_text(bytes, (self.delimiter, self.width), number);
+            self.quotes.add_valid_multiline_row(bytes, (self.delimiter, self.width), number);
             return Ok(Ok(last.end + 1));
         }
         Ok(if first_line.open.is_none() {

@@ -79,8 +79,11 @@ fn database_sums_equal_node_sums_for_random_queries() {
         }
     }
     // Count the logged statements in which the database itself computed a fixed-point sum.
-    let summed_in_sql =
-        server.log().split("statement: ").filter(|statement| statement.contains("sum(ceil(")).count();
+    let summed_in_sql = server
+        .log()
+        .split("statement: ")
+        .filter(|statement| statement.contains("sum(ceil("))
+        .count();
     println!(
         "of {} queries: {nonempty_results} non-empty, {filtered_by_index} filtered by an index, {summed_in_sql} with \
          values summed in SQL",

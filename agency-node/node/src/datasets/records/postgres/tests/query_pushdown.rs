@@ -34,7 +34,12 @@ fn cost_query(filter: Option<Filter>) -> QuerySpec {
         ("ward".to_owned(), Column::Text { values: vec!["heart".into(), SQL_INJECTION.into()] }),
     ]);
     let moments = vec![Moments { columns: vec!["cost".into()], products: vec![[1, 0]] }];
-    row_count_query(columns, filter, Vec::new(), vec![Tally { rows: true, moments, ..Tally::default() }])
+    row_count_query(
+        columns,
+        filter,
+        Vec::new(),
+        vec![Tally { rows: true, moments, ..Tally::default() }],
+    )
 }
 
 fn heart_ward_filter() -> Filter {

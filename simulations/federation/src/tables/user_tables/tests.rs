@@ -60,7 +60,7 @@ fn job() -> JobSpec {
 }
 
 /// A folder in which every table has this content.
-fn folder(root: &Path, extension: &str, content: &[u8], settings: &str) -> OwnTables {
+fn folder(root: &Path, extension: &str, content: &[u8], settings: &str) -> UserTables {
     for agency in job().agencies {
         fs::create_dir_all(root.join(&agency)).unwrap();
         fs::write(root.join(agency).join(format!("train.{extension}")), content).unwrap();
@@ -68,7 +68,7 @@ fn folder(root: &Path, extension: &str, content: &[u8], settings: &str) -> OwnTa
     fs::write(root.join(format!("test.{extension}")), content).unwrap();
     let format: TableFormat = toml::from_str(settings).unwrap();
     format.check().unwrap();
-    OwnTables::new(root.to_owned(), format)
+    UserTables::new(root.to_owned(), format)
 }
 
 /// Returns an agency's table after any conversion, or the error. The text is empty if the table was used in place and
@@ -264,7 +264,7 @@ fn a_users_own_tables_are_copied_and_never_changed() {
     let problem = same.unwrap_err().to_string();
     assert!(problem.contains("your own tables: name another --out"), "{problem}");
     assert_eq!(fs::read_to_string(root.join("isle/train.csv")).unwrap(), PLAIN);
-    let file = OwnTables::new(root.join("test.csv"), TableFormat::default());
+    let file = UserTables::new(root.join("test.csv"), TableFormat::default());
     let problem = file.check(&job.agencies).unwrap_err().to_string();
     assert!(problem.contains("[partition] splits a single table"), "{problem}");
 }

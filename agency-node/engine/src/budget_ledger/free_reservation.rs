@@ -27,7 +27,7 @@ impl BudgetLedger {
     /// # Errors
     /// [`BudgetError::InUse`] if the job has charged an attempt, and [`BudgetError::NotReserved`] if it has no
     /// reservation.
-    pub fn release_reservation(
+    pub fn free_reservation(
         &mut self,
         job: &str,
         timestamp: &str,
@@ -61,7 +61,7 @@ impl BudgetLedger {
 }
 
 impl BudgetAccount {
-    pub(super) fn release_reservation(&mut self, job: &str) -> Result<(), BudgetError> {
+    pub(super) fn free_reservation(&mut self, job: &str) -> Result<(), BudgetError> {
         let open = self.open.get(job).ok_or_else(|| BudgetError::NotReserved(job.to_owned()))?;
         if !open.attempts.is_empty() {
             return Err(BudgetError::InUse(job.to_owned()));

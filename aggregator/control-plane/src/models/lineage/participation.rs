@@ -121,7 +121,10 @@ mod tests {
         let (_dir, store) = store().await;
         store.submit(ID, "toy", "", "local", 1, None).await.unwrap();
         let numbered_lines = (0..).zip(lines.iter().cloned()).collect();
-        store.commit(ID, &Commit { log_entries: numbered_lines, ..Commit::default() }).await.unwrap();
+        store
+            .commit(ID, &Commit { log_entries: numbered_lines, ..Commit::default() })
+            .await
+            .unwrap();
         Attendance::load(&store, ID, mode).await
     }
 

@@ -2,7 +2,7 @@
 //! the seconds per step in-process (`inside_s`) and in the child process (`program_s`), and their ratio.
 //!
 //! ```sh
-//! cargo run --release -p tributary-torch --example crossing
+//! cargo run --release -p tributary-torch --example process_overhead
 //! ```
 //!
 //! A step sums the clipped gradients of 4096 rows on one thread, and each row is one privacy unit. Each timing is the

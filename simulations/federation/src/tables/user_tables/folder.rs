@@ -20,14 +20,14 @@ use crate::tables::partition::{hold_out, write_plain};
 
 /// A user-supplied folder of tables.
 #[derive(Debug, Clone, PartialEq)]
-pub struct OwnTables {
+pub struct UserTables {
     root: PathBuf,
     format: TableFormat,
     /// The job's dataset, after which the agencies' tables may be named.
     dataset: Option<String>,
 }
 
-impl OwnTables {
+impl UserTables {
     /// A folder of tables in this format; reads nothing yet.
     pub fn new(root: PathBuf, format: TableFormat) -> Self {
         Self { root, format, dataset: None }

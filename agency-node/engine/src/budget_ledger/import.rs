@@ -26,8 +26,10 @@ impl BudgetLedger {
     ) -> Result<Vec<Entry>, BudgetError> {
         let common_prefix_length =
             local_entries.iter().zip(other_entries).take_while(|(a, b)| a.hash == b.hash).count();
-        let is_absorbed_head = |entry: &Entry| self.absorbed.iter().any(|head| head.hash == entry.hash);
-        let absorbed_length = other_entries.iter().rposition(is_absorbed_head).map_or(0, |index| index + 1);
+        let is_absorbed_head =
+            |entry: &Entry| self.absorbed.iter().any(|head| head.hash == entry.hash);
+        let absorbed_length =
+            other_entries.iter().rposition(is_absorbed_head).map_or(0, |index| index + 1);
         let counted_entries = absorbed_length.max(common_prefix_length);
         if counted_entries == other_entries.len() {
             return Ok(Vec::new());

@@ -11,7 +11,7 @@ use tributary_ledger::canonical_json;
 use super::derived_defaults::{CLIP_NORM, SAMPLING_RATE};
 use super::privacy::default_statistics_noise;
 use super::{
-    DataSpec, JobSpec, MAX_DESCRIPTION_CHARS, Mistakes, ModelSpec, OpenSettings, PrivacyMode,
+    DataSpec, JobSpec, MAX_DESCRIPTION_CHARS, Mistakes, ModelSpec, OmittedSettings, PrivacyMode,
     PrivacySpec, SecureAggregationSpec, SpecError, TrainingSpec, printable,
 };
 use crate::query::QuerySpec;
@@ -67,7 +67,7 @@ impl JobSpec {
             query: Some(query),
             study: None,
             project: None,
-            open: OpenSettings::default(),
+            open: OmittedSettings::default(),
         };
         spec.validate()?;
         Ok(spec)

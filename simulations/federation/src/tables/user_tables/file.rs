@@ -91,8 +91,10 @@ impl TableFile {
         let mapping = &self.mapping;
         let (has_no_formats, has_derived_columns) =
             (mapping.column_formats().is_empty(), mapping.columns().next().is_some());
-        let has_rules =
-            !has_no_formats || has_derived_columns || mapping.has_row_filter() || mapping.has_time_zone();
+        let has_rules = !has_no_formats
+            || has_derived_columns
+            || mapping.has_row_filter()
+            || mapping.has_time_zone();
         has_rules || !mapping.missing().is_empty()
     }
 

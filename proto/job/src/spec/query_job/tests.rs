@@ -112,7 +112,7 @@ fn queries_need_manifest_version_5() {
     let with_version = |version| Manifest { version, spec: spec.clone(), ..manifest(JOB) };
     assert!(with_version(5).validate().is_ok());
     let error = with_version(4).validate().unwrap_err().to_string();
-    assert!(error.contains("version 4 of the manifest knows no questions"), "{error}");
+    assert!(error.contains("version 4 of the manifest does not support queries"), "{error}");
     let hash = "0".repeat(64);
     let start = Some(Start { job: hash.clone(), state_hash: hash });
     let error = Manifest { start, ..with_version(5) }.validate().unwrap_err().to_string();

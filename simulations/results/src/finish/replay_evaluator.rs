@@ -13,7 +13,7 @@ use tributary_job::{JobSpec, ModelState, Plan};
 use tributary_training::Evaluation;
 
 use super::curve::CurveSchedule;
-use super::tester::ModelEvaluator;
+use super::model_evaluator::ModelEvaluator;
 use super::{FinishTask, accuracy, auc, explained_fraction, require_defined};
 use crate::summary::CurvePoint;
 

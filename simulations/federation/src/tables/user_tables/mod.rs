@@ -4,10 +4,10 @@
 //! This module uses only the files and a job's columns. It is independent of how rows are partitioned.
 
 mod encoding;
+mod errors;
 mod file;
 mod folder;
 mod lookup;
-mod refusals;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -24,11 +24,11 @@ use tributary_data::{Assets, DataError};
 use tributary_job::spec::DataSpec;
 
 use self::encoding::is_utf8;
+pub use self::errors::with_options;
 pub use self::file::{NumberColumns, TableFile};
-pub use self::folder::OwnTables;
+pub use self::folder::UserTables;
 pub use self::folder::is_table;
 pub(crate) use self::lookup::{has_table_name, tables_named};
-pub use self::refusals::with_options;
 use crate::error::SimulationError;
 
 /// Format settings that cannot be detected from the files: the `[tables]` section, or a command's options.

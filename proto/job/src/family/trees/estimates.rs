@@ -183,7 +183,8 @@ fn order_by_outcome(counts: &[f64], outcomes: usize, share: f64, noise: f64) -> 
     let excess = |bin: &[f64]| {
         let record_count: f64 = bin.iter().sum();
         let last = bin.last().copied().unwrap_or(0.0);
-        (last - share * record_count) / (record_count.max(0.0) + prior_records + noise_factor * noise)
+        (last - share * record_count)
+            / (record_count.max(0.0) + prior_records + noise_factor * noise)
     };
     let excesses: Vec<f64> = counts.chunks_exact(outcomes).map(excess).collect();
     let mut order: Vec<usize> = (0..excesses.len()).collect();
