@@ -138,6 +138,11 @@ async fn create(dir: &DataDir, out: &Path, with_keys: bool) -> anyhow::Result<Co
     Ok(contents)
 }
 
+/// Contents of [`RESTORE_PENDING_FILE`] if the directory had the ledger's head file when the restore began.
+const MARKER: &[u8] = b"`backup restore` did not finish: run it again\n";
+/// Contents of [`RESTORE_PENDING_FILE`] otherwise. The restore then writes a head file, which a retry must not trust.
+const MARKER_WITHOUT_HEAD: &[u8] = b"`backup restore` began without book.head and did not finish\n";
+
 async fn restore(
     file: &Path,
     path: &Path,
@@ -157,16 +162,20 @@ async fn restore(
     // This marker file prevents the restored budget ledger from being used before `reconcile` has brought it up to
     // date, even if this process is killed.
     let pending = path.join(RESTORE_PENDING_FILE);
-    let was_interrupted = pending.exists();
+    let earlier_marker = std::fs::read(&pending).ok();
+    ensure!(
+        !has_head || earlier_marker.as_deref() != Some(MARKER_WITHOUT_HEAD),
+        "an unfinished `backup restore` may have written the book.head in {}, so that file does not prove what was \
+         spent. Restore into an empty directory instead. Nothing was changed",
+        path.display()
+    );
+    let database = path.join(storage::FILE);
+    let had_database = database.exists();
     tributary_files::create_folder(path)?;
-    tributary_files::save(
-        &pending,
-        b"`backup restore` has not come to its end: do it again\n",
-        false,
-    )?;
+    tributary_files::save(&pending, if has_head { MARKER } else { MARKER_WITHOUT_HEAD }, false)?;
     let contents = archive::restore(file, path, &backup_files(path), keys).inspect_err(|_| {
-        // The marker of an interrupted restore must stay, because that restore's outdated database may still be here.
-        if !was_interrupted {
+        // The marker must stay if this restore or an interrupted one may have left an outdated database.
+        if earlier_marker.is_none() && (had_database || !database.exists()) {
             let _ = std::fs::remove_file(&pending);
         }
         if is_new_dir {
@@ -182,8 +191,10 @@ async fn restore(
         }
     }
     // Remove the marker file once an outdated ledger cannot be mistaken for the latest one: `reconcile` succeeded, a
-    // head file would reveal the rollback, or no database is left.
-    if reconciled.is_ok() || has_head || !path.join(storage::FILE).exists() {
+    // head file would reveal the rollback, or this restore has left neither a database nor a head file.
+    let left_no_state =
+        || !database.exists() && matches!(LedgerHeadFile::in_dir(path).read(), Ok(None));
+    if reconciled.is_ok() || has_head || left_no_state() {
         std::fs::remove_file(&pending)?;
     }
     let missing_entries_error =
@@ -452,6 +463,19 @@ mod tests {
         restore(&file, &target, None, &newest).await.unwrap_err();
         let error = DataDir::open(&target).unwrap().storage().await.map(drop).unwrap_err();
         assert!(error.to_string().contains("did not finish"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_retry_does_not_trust_the_head_file_of_an_interrupted_restore() {
+        let (root, _dir, file, newest) = backup_and_later_export().await;
+        // Simulate a restore that was killed just before its end, after which the operator moved the database away.
+        let (restored, target) = (root.path().join("restored"), root.path().join("new"));
+        restore(&file, &restored, None, &newest).await.unwrap();
+        without_database(&DataDir::open(&restored).unwrap(), &target);
+        std::fs::write(target.join(RESTORE_PENDING_FILE), MARKER_WITHOUT_HEAD).unwrap();
+
+        let error = restore(&file, &target, None, &newest).await.unwrap_err().to_string();
+        assert!(error.contains("Restore into an empty directory"), "{error}");
     }
 
     #[tokio::test]

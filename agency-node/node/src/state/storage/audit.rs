@@ -107,10 +107,15 @@ impl Storage {
         let (reason, by) = (reason.to_owned(), by.to_owned());
         let gap = Event::RecordGap { lost: lost.clone(), reason, by };
         appender.append(&mut transaction, at, &gap).await?;
-        // Write the head file before the commit. After a crash between the two, the log is still shorter than the head
-        // file states, so the loss stays visible and the recovery can be repeated.
-        self.audit_head.set(&log_head(&mut transaction).await?)?;
+        // After a crash at any point below, the log must either be recovered or still appear truncated, so that the
+        // recovery can be repeated. If the gap event takes the position of the lost head, the committed log would
+        // instead contradict the old head file. In that case the new head is written first.
+        let new_head = log_head(&mut transaction).await?;
+        if new_head.length == lost.length {
+            self.audit_head.set(&new_head)?;
+        }
         transaction.commit().await?;
+        appender.finish(Flush::Now)?;
         Ok(lost)
     }
 }
