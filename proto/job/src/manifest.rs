@@ -129,7 +129,7 @@ impl Manifest {
         let validation =
             if self.is_simulated() { self.spec.validate_simulated() } else { self.spec.validate() };
         validation.map_err(SpecError::first)?;
-        // Reject features that this manifest version does not support. Snapshot tests pin the message's wording.
+        // Reject features that this manifest version does not support.
         for (min_version, feature) in features(&self.spec) {
             if self.version()? < min_version {
                 let text = format!(

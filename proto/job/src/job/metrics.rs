@@ -90,3 +90,33 @@ fn decode_sum(operation: &OperationPlan, lanes: &[u8]) -> Option<Vec<f64>> {
     let values = operation.from_lanes(&operation.unpack(lanes)?);
     Some(values.iter().map(|v| *v as f64 / operation.scale()).collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::plan::tests::{JOB, manifest};
+    use crate::{Job, Manifest};
+
+    #[test]
+    fn accuracy_interval_allows_for_clustered_records_from_version_13() {
+        let text = format!("{JOB}[evaluation]\n")
+            .replace("mode = \"record\"", "mode = \"person\"")
+            .replace("[data]\n", "[data]\nperson_column = \"who\"\n");
+        for version in [12, 13] {
+            let job = Job::new(Manifest { version, ..manifest(&text) }).unwrap();
+            let operation = job.plan().evaluation().unwrap();
+            let source = job.evaluation_source().unwrap();
+            assert!(source.weight > 1.0);
+            // Every bin has 50 records.
+            let counts = vec![(50.0 * operation.scale()) as i64; operation.vector_len as usize];
+            let sum = operation.pack(&operation.to_lanes(&counts));
+            let values = super::decode_sum(operation, &sum).unwrap();
+            let weight = if version == 12 { 1.0 } else { source.weight };
+            let expected =
+                super::Quality::from_sum(&values, &super::SumProperties { weight, ..source });
+            assert_eq!(
+                job.quality(&sum, 5).unwrap().accuracy_within,
+                expected.unwrap().accuracy_within
+            );
+        }
+    }
+}

@@ -8,8 +8,7 @@ pub(crate) struct Feature {
     pub(super) is_used_by: fn(&JobSpec) -> bool,
     /// The job field that enables the feature.
     pub(crate) field: &'static str,
-    /// The feature's name in error messages. Compatibility snapshots contain these names, in which "questions" are
-    /// queries and "networks that a job brings" are custom networks.
+    /// The feature's name in error messages.
     pub(crate) name: &'static str,
     /// The message shown while a job waits for an agency whose software lacks the feature.
     pub(super) outdated_message: &'static str,
