@@ -1,4 +1,5 @@
-//! Computes the epsilon of a job's noisy releases with either accountant, without the deductions from delta.
+//! Computes the epsilon of a job's noisy releases with either accountant, at a given delta. `JobPrivacy::guarantee`
+//! first deducts the parts of delta that cover rounding, sampler error, masking and cryptographic failure.
 
 use std::cell::OnceCell;
 
@@ -63,8 +64,8 @@ impl<'a> NoiseAccounting<'a> {
         Ok(Self { job, adversary, losses, curve: OnceCell::new() })
     }
 
-    /// Returns the smallest epsilon at `delta`. Falls back to Renyi divergence if the losses are too large for any
-    /// grid.
+    /// Returns the smallest epsilon at `delta`. Falls back to Renyi divergence if the privacy losses are too large to
+    /// discretise.
     pub(super) fn epsilon(&self, delta: f64) -> Result<Epsilon, DpError> {
         let larger = |maximum: f64, losses: &JobLoss| Some(losses.epsilon(delta)?.max(maximum));
         let losses = self.losses.as_ref();

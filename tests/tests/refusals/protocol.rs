@@ -69,7 +69,8 @@ fn a_member_that_sends_garbage_is_cut_off_and_named() {
         |s: &serde_json::Value| s["reason"].as_str().is_some_and(|r| !r.is_empty());
     federation.aggregator.wait_until(&job, "over", SHORT_TIMEOUT, has_end_reason);
 
-    // The job log blames the agency only for what it sent.
+    // The job log records a fault for each of the two malformed frames, but not for the dropout or for the data that
+    // was rejected unread.
     let evidence = federation.evidence(&job);
     let faults: Vec<_> = evidence.agencies.iter().filter(|a| a.what == "fault").collect();
     assert_eq!(faults.len(), 2, "{faults:?}");

@@ -185,7 +185,7 @@ fn contradicts(inferred: &ColumnFormat, stored: &ColumnFormat) -> bool {
     dates.is_some_and(|(a, b)| order(a) != order(b)) || marks.is_some_and(|(a, b)| a != b)
 }
 
-/// Renders a column format as the line of a mapping that declares it.
+/// Renders a column format as the line of a mapping that declares it. `truth = true` reads `t` and `f` as booleans.
 fn describe(format: &ColumnFormat) -> String {
     match (format.decimal, &format.date) {
         (Some(mark), _) => format!("decimal = \"{mark}\""),

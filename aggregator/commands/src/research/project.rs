@@ -67,7 +67,7 @@ pub enum ProjectCommand {
 pub struct Members {
     /// The project's name.
     project: String,
-    /// People, as in researcher/ada, and groups of the organisation's sign-in, as in group:cardiology.
+    /// People, as in researcher/ada, and single sign-on groups, as in group:cardiology.
     #[arg(required = true, value_name = "MEMBER")]
     members: Vec<String>,
 }

@@ -72,8 +72,8 @@ pub struct QueryRequest<'a> {
     pub person: Option<Person>,
     /// A hash prefix of the study under which the query runs.
     pub study: Option<&'a str>,
-    /// The project, or `none`. The default is the study's project or, failing that, the user's only project with the
-    /// dataset.
+    /// The project's name, or the string `"none"` to run outside any project. The default is the study's project or,
+    /// failing that, the user's only project with the dataset.
     pub project: Option<&'a str>,
 }
 

@@ -39,8 +39,8 @@ pub struct Study {
     pub purpose: String,
     /// The dataset, by the name that all agencies use for it.
     pub dataset: String,
-    /// Columns that the study's jobs may read for any purpose. `px*` matches `px` followed by any number. Defaults to
-    /// the columns that the dataset card shows.
+    /// Columns that the study's jobs may read, in any role (such as feature, label or filter). `px*` matches `px`
+    /// followed by any number. Defaults to the columns that the dataset card shows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<String>,
     /// Agencies that receive the request. Defaults to all that have the dataset.

@@ -1,7 +1,8 @@
 //! Calibration: how a model's predictions compare with the outcomes, and its loss with that of a constant prediction.
 //!
 //! This file holds the metrics and the thresholds for warnings. They are measured from the sum of an evaluation round
-//! (`calibration_sum.rs`) or, in simulations, on a test table. No round depends on them.
+//! (`calibration_sum.rs`) or, in simulations, on a test table. They are only reported, and are not an input to any
+//! round.
 
 use serde::{Deserialize, Serialize};
 

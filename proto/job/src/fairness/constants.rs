@@ -2,8 +2,8 @@
 //! version (`version/`). The direction round measures the gradient of a fairness gap and the curvature of the loss. The
 //! attribution round then sums each record's score, its estimated influence on that gap.
 
-/// A count is usable if it is this many noise standard deviations above zero. Ratios with it as denominator then get a
-/// relative standard error of at most 20 % from it, and first-order intervals are valid.
+/// A count is usable if it is this many noise standard deviations above zero. As the denominator of a ratio, such a
+/// count contributes a relative standard error of at most 20 %, and first-order intervals are valid.
 pub(super) const MIN_SIGNAL_TO_NOISE: f64 = 5.0;
 
 /// Maximum last-layer inputs, including the bias, for direction and attribution rounds. At this width, the direction
@@ -35,8 +35,9 @@ pub(super) const MAX_RIDGE_DOUBLINGS: u32 = 40;
 /// Score bound, as a multiple of the root mean square score. Few records exceed it.
 pub(super) const MAX_SCORE: f64 = 1.5;
 
-/// From manifest version 8, this factor times the clipped residual of a record of typical norm replaces [`MAX_SCORE`]
-/// if it is smaller. The tighter score bound reduces the noise in the scores.
+/// From manifest version 8, this factor times `clip_norm / sqrt(1 + features)` (the residual at which a typical
+/// record's gradient reaches the clip norm) replaces [`MAX_SCORE`] if it is smaller. The tighter score bound reduces
+/// the noise in the scores.
 pub(super) const CLIPPED_SCORE_FACTOR: f64 = 2.0;
 
 /// Relative standard deviation of the first-order approximation error in a predicted change of the gap.

@@ -174,8 +174,8 @@ impl DataDir {
 }
 
 impl Tables {
-    /// Returns each agency's declared record count: the number of texts if a text is the privacy unit, and otherwise
-    /// the number of records.
+    /// Returns each agency's declared record count: the number of texts if a text is the privacy unit (a language model
+    /// splits each text into windows, each of which is a record), and otherwise the number of records.
     pub fn declared_records(&self, mode: PrivacyMode) -> Vec<u64> {
         let units = |data: &Dataset| match data.texts().filter(|_| mode.is_private()) {
             Some(texts) => texts.len() as u64,

@@ -121,7 +121,7 @@ fn explain_metric(summary: &Summary) -> &'static str {
              better."
         }
         None if summary.less_is_better() => {
-            "The error is the mean squared difference over the predicted numbers, on the model's input scale. Lower \
+            "The error is the mean squared error of the predicted features, scaled like the model's inputs (for example, standardised). Lower \
              is better."
         }
         Some(_) if summary.times_to_event => {

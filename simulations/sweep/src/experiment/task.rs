@@ -25,7 +25,7 @@ impl FromStr for Task {
             let (index, count): (usize, usize) = (index.parse().ok()?, count.parse().ok()?);
             (index < count).then_some(Self { index, count })
         });
-        parts.ok_or_else(|| "K/N is needed, with K from 0 to N - 1, such as 0/4".to_owned())
+        parts.ok_or_else(|| "expected K/N, with K from 0 to N - 1, such as 0/4".to_owned())
     }
 }
 

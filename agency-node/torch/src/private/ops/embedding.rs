@@ -1,7 +1,7 @@
 //! Embedding lookup.
 //!
-//! A row's gradient is `sum_t e_(index_t) g_t^T`, where `e_i` is a one-hot vector and `g_t` is the output gradient at
-//! position `t`. Positions with the same index add up.
+//! The gradient from one example in the batch is `sum_t e_(index_t) g_t^T`, where `e_i` is a one-hot vector and `g_t`
+//! is the output gradient at position `t`. Positions with the same index add up.
 
 use tch::Tensor;
 

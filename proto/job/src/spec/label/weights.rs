@@ -55,7 +55,7 @@ impl LabelSpec {
             _ => Vec::new(),
         };
         if classes.is_empty() {
-            return refuse("only classes have weights: leave it out".to_owned());
+            return refuse("only binary and multiclass labels have class weights: remove this setting".to_owned());
         }
         let mut seen = std::collections::BTreeSet::new();
         for (value, weight) in &self.class_weights {
@@ -119,7 +119,7 @@ mod tests {
             (binary.clone(), &[("yes", f64::NAN)], "above 0"),
             (binary, &[("yes", 1e5)], "10,000 times"),
             (classes, &[("b", 2.0), (" b", 3.0)], "listed twice"),
-            (LabelSpec::number("y", 0.0, 1.0), &[("1", 2.0)], "only classes"),
+            (LabelSpec::number("y", 0.0, 1.0), &[("1", 2.0)], "only binary"),
         ] {
             let error = weights(label, given).unwrap_err();
             assert!(error.contains(expected), "{error}");

@@ -20,7 +20,8 @@ const OCCUPATION_GROUP_SIZE: u32 = 250;
 /// Codes of places of birth up to this one are states of the US.
 const LAST_STATE: u32 = 56;
 
-/// Reads `<STATE>.csv` of each state in `dir`.
+/// Reads `<STATE>.csv` of each state in `dir`. With `validation`, the held-out rows are discarded and every fifth
+/// training row is used for evaluation instead.
 ///
 /// # Errors
 /// A file that is missing or not as expected; the message quotes no data values.

@@ -231,8 +231,8 @@ pub(crate) async fn study_exposure_warning(
         studies.map(|(hash, _)| hash.get(..12).unwrap_or(hash.as_str())).collect();
     Ok((!newly_shown.is_empty() && !studies.is_empty()).then(|| {
         format!(
-            "jobs of studies that are approved may read these columns from now on, without further approval: {}. The \
-             studies name no columns of their own: {}. `agency-node study revoke` ends one",
+            "jobs of approved studies may read these columns from now on, without further approval: {}. The \
+             following studies are affected, because they list no columns: {}. To revoke an approval, run `agency-node study revoke`",
             newly_shown.join(", "),
             studies.join(", ")
         )
@@ -368,7 +368,7 @@ pub(super) fn exposure_warnings(
         });
         (!inputs.is_empty()).then(|| {
             format!(
-                "columns.{name}: your mapping derives it from {}, which the card hides, and jobs may read it",
+                "columns.{name}: your mapping derives it from {}, which the card hides, but jobs may read the derived column {name}",
                 inputs.join(", ")
             )
         })
