@@ -2,7 +2,8 @@
 //!
 //! Code that finds or lists jobs, studies, datasets or projects for users reads them through a [`View`], never from the
 //! store directly. Hidden items are treated as nonexistent, so that errors do not reveal them. Code that has obtained a
-//! job from a view may read its log, sums and predecessors from the store. Nothing is cached between reads.
+//! job from a view may read that job's log and sums, and the earlier jobs that it continues, from the store. Nothing is
+//! cached between reads.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +31,7 @@ pub struct View {
 
 #[derive(Clone)]
 enum Viewer {
-    /// The service, or a user on its machine.
+    /// The aggregator service, or a user on the aggregator's machine.
     Local,
     Member(Member),
     /// A portal user who has not signed in.
@@ -52,7 +53,7 @@ pub struct JobVisibility {
     hidden: BTreeSet<String>,
 }
 
-/// The datasets that open projects hide from a viewer.
+/// The datasets that projects hide from a viewer. A closed project hides none.
 #[derive(Debug, Default)]
 pub struct HiddenDatasets {
     visible_projects: Vec<Project>,

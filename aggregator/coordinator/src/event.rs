@@ -73,7 +73,7 @@ impl Default for Capacity {
     }
 }
 
-/// The progress in this job that a node reports on connecting.
+/// The progress in this job that a node reports when it connects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Resume {
     /// The number of rounds applied to the node's state; `None` if the node does not know the job.
@@ -92,9 +92,10 @@ pub enum Refusal {
     Busy,
     /// The node defers the job, pending an approval or its operating hours, and may accept later in the same session.
     NotYet,
-    /// A permanent refusal for a reason local to the node. The others continue without it if they are enough.
+    /// A permanent refusal because the node cannot read its dataset. It acts like `Final`, except that a job with noise
+    /// starts without the node if enough others remain.
     Unable,
-    /// A permanent refusal.
+    /// Any other permanent refusal. Before the first key agreement, it ends the job; afterwards, it excludes the node.
     Final,
 }
 
@@ -148,8 +149,8 @@ pub struct DurableUpdate {
     pub finished: Option<(bool, String)>,
     /// The typed reason that belongs to `finished`.
     pub end_reason: Option<EndReason>,
-    /// The head of the job log after an irreversible step (a certified round or the job's end). It is signed and sent
-    /// to every agency, but only once the step is durable.
+    /// The head of the job log after an irreversible step (a certified round or the job's end). The head is signed and
+    /// sent to every agency, but only once the step is durable.
     pub checkpoint: Option<Head>,
 }
 

@@ -9,8 +9,8 @@ use super::{LANE_LIMIT, RESOLUTION};
 use crate::clip::MAX_TERMS;
 use crate::error::{DpError, check_range};
 
-/// Relative headroom in the clamp for rounding in a trainer's sum, far above that of any sum of 2^26 clipped
-/// contributions. No guarantee depends on it.
+/// The fraction by which the clamp is enlarged to allow for floating-point error in a trainer's sum. It is far above
+/// the relative error of any sum of 2^26 clipped contributions. No privacy guarantee depends on this value.
 const SUM_ROUNDING: f64 = 1.0 / 1024.0;
 
 /// How the sum of one kind of round is protected.
@@ -34,7 +34,7 @@ pub struct Encoding {
     /// The scale of the last coordinate, which counts privacy units for adaptive clipping. Absent without adaptive
     /// clipping.
     pub count_scale: Option<f64>,
-    /// Bound of a node's coordinate, in integer units.
+    /// Bound on the absolute value of each coordinate of a node's vector, after scaling and rounding.
     pub clamp: i64,
     /// Bit width of a lane (one element of the securely aggregated vector). The sum over all nodes fits for any data.
     pub lane_bits: u8,
@@ -81,10 +81,10 @@ impl Encoding {
     /// Derives an encoding without noise. `cohort` is the number of invited nodes, and `units` the maximum number of
     /// units in a node's batch (1 to 2^26).
     ///
-    /// The scale is that of a private release. With `finest`, it is instead the finest scale at which the sum of all
-    /// units fits into 32 bits. That suits sums that need high precision because their differences are used, and
-    /// counts, which clamping would falsify. The clamp is the largest value that a batch can reach, or the largest with
-    /// `cohort * clamp < 2^31` if that is smaller.
+    /// The scale is `RESOLUTION * sqrt(dimension) / clip_norm`, as in a private release. With `finest`, it is instead
+    /// the largest scale at which the sum of all units fits into 32 bits. That suits sums that need high precision
+    /// because their differences are used, and counts, which clamping would falsify. The clamp is the largest value
+    /// that a batch can reach, or the largest with `cohort * clamp < 2^31` if that is smaller.
     ///
     /// # Errors
     /// If a parameter is outside its domain.

@@ -60,7 +60,8 @@ pub struct Effort {
     pub samples: u64,
     /// Releases per neighbouring dataset in each black-box audit.
     pub repetitions: u64,
-    /// Releases per neighbouring dataset and set of background records in the sensitivity check.
+    /// Releases in the sensitivity check, for each combination of a neighbouring dataset and a set of background
+    /// records (the records other than the canary).
     pub sensitivity: u64,
     /// Releases in the rounding check.
     pub rounding: u64,
@@ -133,7 +134,7 @@ pub fn run(
     report(subject, name, effort, seed, checks, audit_lower_bound)
 }
 
-/// Runs the checks of the mechanism, which are all except the sampler checks.
+/// Runs the mechanism checks: every check except those of the noise samplers.
 ///
 /// # Errors
 /// As [`run`].

@@ -1,5 +1,5 @@
 //! Tests statistical analyses with real daemons. Every round is charged to the privacy budget, the result agrees with
-//! that on local files, and `verify` recomputes it. Noiseless results and per-agency regression terms need each
+//! that on local files, and `verify` recomputes it. Results without noise and per-agency regression terms need each
 //! agency's consent.
 
 #![allow(clippy::unwrap_used)]

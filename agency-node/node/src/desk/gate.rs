@@ -38,7 +38,7 @@ const SECTIONS: [(&str, &str); 6] = [
 pub struct DeskRequest {
     /// The desk's shared state.
     pub desk: Arc<Desk>,
-    /// The steward, if the desk is a service.
+    /// The signed-in steward if the desk runs as a service; `None` if it was opened with a local one-time link.
     pub steward: SessionOwner,
     /// The session's CSRF token.
     pub token: String,
@@ -156,7 +156,7 @@ async fn admit(
                 ..PageContent::new("Sign in", main)
             });
         }
-        let text = "`agency-node desk` prints a link that opens these pages, once. Start it again for another one.";
+        let text = "`agency-node desk` prints a single-use link to these pages. Restart it to get a new link.";
         return Err(error_page(StatusCode::UNAUTHORIZED, "The desk is closed", text));
     };
     if !is_page {

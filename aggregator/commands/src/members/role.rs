@@ -42,8 +42,8 @@ pub enum RoleCommand {
         #[arg(long, default_value_t = 72, value_name = "HOURS")]
         valid_hours: u32,
     },
-    /// Print a single-use portal sign-in link, valid for an hour, as the last line. It is meant for users without this
-    /// program. Runs only on the aggregator's own machine.
+    /// Print a single-use portal sign-in link, valid for an hour, as the last line. The link is meant for users who
+    /// have not installed this program. Runs only on the aggregator's own machine.
     Link {
         #[command(flatten)]
         dir: DataDirArg,
@@ -63,7 +63,7 @@ pub enum RoleCommand {
         #[command(flatten)]
         dir: DataDirArg,
         /// Role and name, as in researcher/ada; or `local` for requests made on the aggregator's machine, such as a
-        /// project.
+        /// project's request that agencies join it.
         member: String,
         /// The person's full name.
         #[arg(long, value_name = "TEXT", group = "fields")]

@@ -1,7 +1,7 @@
 //! Admission control: checks the capacity for another job at its agencies and on this machine.
 //!
-//! Jobs are counted in queue order, so that none is overtaken at the resource that it waits for. This module is
-//! independent of the store and sessions.
+//! Jobs are counted in queue order, so that a later job cannot take the node slot or machine capacity for which an
+//! earlier job waits. This module is independent of the store and sessions.
 
 use std::collections::HashMap;
 use std::num::{NonZeroU64, NonZeroUsize};
@@ -35,7 +35,8 @@ pub(super) struct Demand<'a> {
     pub(super) id: &'a str,
     pub(super) agencies: &'a [String],
     pub(super) is_query: bool,
-    /// Estimated memory in bytes; `None` before the job starts, unless admission needed an estimate.
+    /// Estimated memory in bytes; `None` if not estimated yet. A waiting job gets an estimate only if it would train
+    /// concurrently with another job.
     pub(super) memory: Option<u64>,
 }
 

@@ -1,4 +1,5 @@
-//! Notifies nodes of jobs that ended while they were disconnected, including jobs that still await approval there.
+//! Notifies nodes of jobs that ended while they were disconnected, including jobs that still await approval at the
+//! node.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -17,7 +18,7 @@ pub(super) fn job_end_frame(job: [u8; 32]) -> ToNode {
 }
 
 /// Cache of started jobs by hash, loaded when a node first names a job that is not running. Hundreds of nodes may do so
-/// after a restart, and reading all jobs for each would delay rounds.
+/// after a restart, and reading all jobs from the store for each node would delay rounds.
 #[derive(Debug, Default)]
 pub(super) struct StartedJobs {
     /// Job identifiers by job hash; `None` until the cache is loaded.
@@ -91,7 +92,7 @@ impl Hub {
                 None => tracing::error!(
                     %agency, job = %hex::encode(resume.job),
                     "the agency is in a job that is unknown to this aggregator. If an older backup was restored, \
-                     restore the newest aggregator.db instead; if it is lost, the agency ends the job with \
+                     restore the newest aggregator.db instead; if that file is lost, the agency ends the job with \
                      `agency-node job abandon`"
                 ),
             }

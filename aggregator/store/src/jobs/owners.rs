@@ -102,7 +102,8 @@ impl Store {
     }
 
     /// Claims a job and returns its new term. Returns `None` if the term has changed, another owner's lease is valid,
-    /// or a step is being committed. It never waits for a row lock, which a frozen process may hold.
+    /// or another transaction has locked the job's row to commit progress. It never waits for a row lock, which a
+    /// frozen process may hold.
     pub async fn claim_job(
         &self,
         ownership: &Ownership,

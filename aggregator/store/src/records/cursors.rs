@@ -24,7 +24,7 @@ impl Store {
         query_scalar(select).bind(first).bind(limit).fetch_all(&self.pool).await
     }
 
-    /// Returns each target's cursor: the sequence number of its next entry.
+    /// Returns each target's cursor: the sequence number of the next audit log entry to send to that target.
     pub async fn notification_cursors(&self) -> Result<BTreeMap<String, u64>, StoreError> {
         let select = query_as("SELECT target, place FROM follow_place");
         let rows: Vec<(String, u64)> = select.fetch_all(&self.pool).await?;

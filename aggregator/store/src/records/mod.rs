@@ -12,7 +12,7 @@ use crate::model::StoreError;
 use crate::records::pending_events::PendingEvent;
 use crate::sql::{query, query_scalar};
 
-/// Maximum checks, one second apart, of whether an entry with an unconfirmed commit was stored.
+/// Maximum number of attempts, one second apart, to read an entry back after the database did not confirm its commit.
 const MAX_COMMIT_CHECKS: u32 = 10;
 
 impl Store {

@@ -92,7 +92,7 @@ impl Syslog {
             }
             Self::Socket(path, None) if path.canonicalize().is_ok_and(|real| real.ends_with(JOURNALD_SOCKET)) => {
                 Err("this socket belongs to journald, which does not parse RFC 5424 headers: set format = \"rfc3164\", \
-                 or \"rfc5424\" if it forwards to a syslog daemon"
+                 or \"rfc5424\" if journald forwards to a syslog daemon"
                     .into())
             }
             Self::Tcp(server) if !server.is_loopback() => {
@@ -242,7 +242,7 @@ fn check_stays_open(stream: &mut impl Read, socket: &TcpStream, began: Instant) 
     }
 }
 
-/// Waits until the server closes the connection. A server that leaves data unread resets it instead.
+/// Waits until the server closes the connection. A server that leaves data unread resets the connection instead.
 fn wait_for_close(stream: &mut impl Read) -> io::Result<()> {
     match io::copy(&mut stream.take(MAX_ANSWER_BYTES), &mut io::sink()) {
         Ok(0) => Ok(()),

@@ -24,8 +24,8 @@ const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
 /// Maximum number of keys to try for a token without a key ID.
 const MAX_KEYS: usize = 32;
 
-/// Verifies an ID token at `now` (Unix seconds) and returns its claims. `nonce` belongs to the browser that presented
-/// the code.
+/// Verifies an ID token at `now` (Unix seconds) and returns its claims. `nonce` is the value issued for the sign-in of
+/// the browser that presented the authorisation code.
 pub fn check(
     token: &str,
     keys: &[Value],

@@ -1,8 +1,8 @@
 //! Evaluation of regression and count models: each record's contribution, and the metrics derived from the sum.
 //!
-//! A record's weight of 1 is split over four counts, so that two means can be recovered without increasing its norm.
-//! With the absolute error `a` and the baseline loss `b`, both scaled to `[0, 1]`, the counts are `(1-a)(1-b)`,
-//! `(1-a) b`, `a (1-b)` and `a b`.
+//! A record's weight of 1 is split over four counts, so that the mean absolute error and the mean baseline loss can
+//! both be recovered while the counts' L2 norm stays at most 1. With the absolute error `a` and the baseline loss `b`,
+//! both scaled to `[0, 1]`, the counts are `(1-a)(1-b)`, `(1-a) b`, `a (1-b)` and `a b`.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,8 @@ use super::{LOSS_CAP, REGRESSION_LEN};
 const MAX_ABSOLUTE_ERROR: f64 = 4.0;
 
 /// Returns one record's contribution. `absolute` is the absolute error in standard deviations of the label, `loss` the
-/// normalised loss, and `baseline_loss` the loss of predicting the mean.
+/// model's loss, and `baseline_loss` the loss of predicting the mean. Both losses are already divided by twice the
+/// label's variance or, for counts, by twice the overdispersion factor.
 #[must_use]
 pub fn regression_contribution(
     absolute: f64,
@@ -37,13 +38,15 @@ pub struct RegressionMetrics {
     /// Mean absolute error in standard deviations of the label, capped at 4 per record.
     pub absolute: Interval,
     /// R squared for numbers, or explained deviance for counts; negative if predicting the mean is better. Absent if
-    /// noise hides the baseline loss, and for noisy counts with exposures, whose mean rate is unknown.
+    /// the baseline loss's confidence interval includes 0, and in a noisy evaluation of a count model with exposures,
+    /// where the mean rate is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub explained: Option<Interval>,
 }
 
 impl RegressionMetrics {
-    /// Computes the metrics from an evaluation sum; `None` for classifiers.
+    /// Computes the metrics from an evaluation sum; `None` for classifiers. `deviations` is the half-width of each
+    /// confidence interval, in standard errors.
     pub(super) fn from_counts(
         counts: &Counts<'_>,
         source: &SumProperties,
@@ -51,7 +54,8 @@ impl RegressionMetrics {
     ) -> Option<Self> {
         let [absolute, baseline_loss] = counts.regression_means()?;
         let (n, loss) = (counts.records, counts.log_loss() / LOSS_CAP);
-        // The variance of a mean of values in `[0, 1]` is at most that of a proportion.
+        // The variance of a mean of values in `[0, 1]` is at most that of a proportion. Adding two successes and two
+        // failures (Agresti-Coull) keeps the variance positive at a mean of 0 or 1.
         let deviation = |mean: f64, noise: f64| {
             let p = (mean * n + 2.0) / (n + 4.0);
             (source.weight * p * (1.0 - p) / n + noise * noise).sqrt()

@@ -28,7 +28,7 @@ const INSPECTED_VALUES: usize = 200;
 /// its cells.
 const MIN_COVERAGE: f64 = 0.05;
 
-/// Numbers and sentences are read as a category only if the common values cover this share of the cells.
+/// Numbers and sentences are read as a category only if the common values cover at least this share of the cells.
 const GOOD_COVERAGE: f64 = 0.5;
 
 /// A group identifier with at most this many rows per value may be a person identifier.
@@ -39,8 +39,9 @@ const MAX_ROWS_PER_PERSON: f64 = 50.0;
 pub(crate) struct Context<'a> {
     pub outcomes: &'a Outcomes,
     pub threshold: Threshold,
-    /// Whether the model is boosted trees, which can isolate sentinels that are clamped to a bound. Other families must
-    /// read sentinels as missing.
+    /// Whether the model is boosted trees, which can isolate sentinels that are clamped to a bound. Other families read
+    /// sentinels as missing unless one of the sentinels could be a top-coded value, such as an income of "99999 or
+    /// more".
     pub is_for_trees: bool,
     /// Whether columns that determine the target are used anyway.
     pub keeps_leaks: bool,
@@ -261,7 +262,7 @@ fn check_leak(
         return Err(LeftOut { is_leak: true, ..LeftOut::new(reason, true) });
     }
     let text = format!(
-        "Column {name:?} is used, and it alone determines the target. Check that it is known before the outcome."
+        "Column {name:?} is used, and it alone determines the target. Check that its value is known before the target's."
     );
     plan.decisions
         .push(Decision::new(Topic::Leak, name, text).with_option("--ignore", name).warn_if(true));

@@ -2,7 +2,7 @@
 //!
 //! Counting, rounding, noise and the answer are the same as at real agencies. Masks are omitted because they cancel
 //! exactly in the sum. Column bounds and values are read from the tables, which is acceptable only because the user
-//! already has all of them.
+//! already has all the tables.
 
 mod analysis;
 pub mod catalogue;

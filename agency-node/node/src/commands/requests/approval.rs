@@ -17,7 +17,7 @@ pub(crate) struct ApprovalTerms<'a> {
     pub(crate) expires: Duration,
     /// Whether the approval covers every version of the dataset.
     pub(crate) any_version: bool,
-    /// Whether the approval covers jobs with a custom network.
+    /// Whether the approval covers jobs with a custom neural network.
     pub(crate) own_networks: bool,
     /// The dataset version that the steward reviewed, which must still be current.
     pub(crate) expected_version: Option<&'a str>,
@@ -26,7 +26,7 @@ pub(crate) struct ApprovalTerms<'a> {
 /// The confirmation of a stored approval.
 #[derive(Debug)]
 pub(crate) struct ApprovalReceipt {
-    /// Describes the steward, the subject and the expiry time.
+    /// Names the steward, what was approved, and the expiry time.
     pub(crate) summary: String,
     /// A note that the approval was unnecessary, or that more are needed.
     pub(crate) note: Option<String>,
@@ -77,7 +77,8 @@ pub(super) enum Effect {
     Void(String),
 }
 
-/// Drafts the approval that a steward signs for a request. It expires no later than `end`.
+/// Drafts the approval that a steward signs for a request. The approval expires no later than `end`, which is the end
+/// of the study, or `None` for a job.
 pub(super) async fn draft(
     context: &CommandContext,
     steward: &str,
@@ -129,8 +130,8 @@ async fn ensure_dataset_available(
     Ok(())
 }
 
-/// Stores an approval unless it is invalid. `judge` evaluates it as the daemon will, with the resulting consent state.
-/// Returns any note for the steward.
+/// Stores an approval unless it is invalid. `judge` evaluates the approval as the daemon will, and receives the
+/// `Consent` that the node would have after storing it. Returns any note for the steward.
 pub(super) async fn store(
     context: &CommandContext,
     Submission { approval, signed, key_fingerprint: steward_key, passkey, by }: Submission,
@@ -165,7 +166,7 @@ pub(super) async fn store(
     } else {
         Event::Approved { job, dataset, dataset_version, steward, steward_key, expires, by, proof }
     };
-    // Reading the dataset may have taken long enough for a refusal to arrive.
+    // Reading the dataset may have taken so long that a steward has refused the request in the meantime.
     context.ensure_no_new_refusal(hash).await?;
     context.record(&event, Change::Decide { job: hash, decision: &decision }).await?;
     if needs_more_approvals {

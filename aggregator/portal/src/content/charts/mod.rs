@@ -12,7 +12,8 @@ use tributary_value::terminal::printable;
 /// Minimum number of ordered groups for a line chart.
 const MIN_LINE_POINTS: usize = 4;
 
-/// Minimum number of evenly spaced integer categories that count as an axis. Shorter lists are usually codes.
+/// Minimum number of evenly spaced integer categories that count as an axis. Fewer integers are usually category codes,
+/// whose order has no meaning.
 const MIN_AXIS_CATEGORIES: usize = 7;
 
 /// A column of the answer that holds group labels.

@@ -12,7 +12,7 @@ use tributary_store::{Job, JobState};
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
-/// Whether the job is open and the visitor may cancel it.
+/// Whether the job is waiting or running, and the visitor may cancel it.
 pub fn may_cancel(visitor: &Visitor, job: &Job) -> bool {
     let is_allowed = visitor.member().is_some_and(|member| {
         required_owner(member).is_none() || job.submitter == member.to_string()

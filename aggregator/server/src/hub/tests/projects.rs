@@ -80,7 +80,8 @@ async fn project_studies_and_jobs_are_offered_only_to_member_agencies() {
     );
 
     fixture.answer_study(LAST_AGENCY, charter, StudyAnswer::Approved).await;
-    // Joining releases the withheld study. The charter and the study are then sent again, as before every job offer.
+    // Once the agency has joined the project, it is offered the study `first`. The charter and the study are then sent
+    // again, as before every job offer.
     assert_eq!(fixture.offers(LAST_AGENCY), ["first", "charter", "first", "job"]);
     fixture.answer_study(LAST_AGENCY, first, StudyAnswer::Approved).await;
     fixture.cancel("next").await;

@@ -20,15 +20,16 @@ use crate::serde_defaults::is_default;
 /// Prefix of query job names, followed by digits of a hash.
 const PREFIX: &str = "query-";
 
-/// Hexadecimal digits of that hash.
+/// Number of hexadecimal hash digits in a query job's name.
 const NAME_HASH_DIGITS: usize = 12;
 
-/// A query's minimum number of survivors, if it has that many agencies. The example node policy requires this value.
+/// Lower bound on a query's default `min_survivors`. For a query with fewer agencies, the bound is their number. The
+/// example node policy requires this value.
 pub const DEFAULT_QUERY_SURVIVORS: u16 = 5;
 
 impl JobSpec {
-    /// Builds the job that runs a query on the agencies' dataset. Its name is derived from the query, dataset and
-    /// agencies. `delta` covers all attempts of its release.
+    /// Builds the job that runs a query on the agencies' dataset. The job's name is derived from the query, dataset and
+    /// agencies. `delta` is the total over all attempts, including retries.
     ///
     /// # Errors
     /// As [`JobSpec::validate`].

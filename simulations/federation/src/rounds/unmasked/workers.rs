@@ -22,6 +22,7 @@ pub struct Task {
     pub agency: usize,
     /// Index of the group sum to which the vector is added.
     pub group: usize,
+    /// The indices from which the agency's random seeds for this attempt are derived.
     pub draws: Draws,
 }
 
@@ -114,7 +115,8 @@ impl Workers {
 }
 
 impl Worker {
-    /// Adds one agency's vector to this worker's sum for the agency's group. Returns its new client state, if any.
+    /// Adds one agency's vector to this worker's sum for the agency's group. Returns the agency's new client state, if
+    /// any.
     fn compute(
         &mut self,
         inputs: &AttemptInputs<'_>,

@@ -14,8 +14,8 @@ pub(super) fn visit(line: &[u8], on_text: &mut dyn FnMut(&str, &[u8])) -> bool {
     root_visitor.deserialize(&mut reader).and_then(|()| reader.end()).is_ok()
 }
 
-/// Returns whether a line is an object whose values are all objects or arrays. A single record would have at least one
-/// scalar.
+/// Returns whether a line is an object whose values are all objects or arrays. Such a line probably holds a whole
+/// table, because a single record would have at least one scalar.
 pub(super) fn is_column_oriented(line: &[u8]) -> bool {
     let (mut depth, mut in_text, mut columns) = (0_u32, false, 0_u32);
     // Whether a value of the outer object comes next.
