@@ -72,7 +72,7 @@ fn measure(path: &Path, millions: u64) -> Result<(), Box<dyn Error>> {
     );
     println!("  {held_out} held out: {split_seconds:.1} s; {} MiB peak", memory_mib("VmHWM:"));
     if skipped.over_record_limit {
-        println!("  there are more rows than a job may have: the rest was not read");
+        println!("  there are more rows than a job may use: the rest was not read");
     }
     Ok(())
 }

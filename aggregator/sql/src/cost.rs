@@ -15,7 +15,7 @@ const REFERENCE_EPSILON: f64 = 4.0;
 /// The privacy cost of one query.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Cost {
-    /// Epsilon of the query alone.
+    /// Epsilon of the query at `DELTA`, without composition with other queries.
     pub epsilon: f64,
     /// The fraction of an unused reference budget (epsilon 4) that the query consumes, under the budget ledger's
     /// composition rule.

@@ -21,7 +21,7 @@ const NODES: usize = 4;
 /// Expected number of sampled background records per node.
 const EXPECTED_BATCH_SIZE: f64 = 12.0;
 
-/// Minimum expected number of times that a canary is sampled during the check.
+/// Minimum expected number of times that a canary is sampled, summed over all nodes and rounds of the check.
 const MIN_CANARY_INCLUSIONS: f64 = 300.0;
 
 /// Maximum number of rounds at any sampling rate.
@@ -144,7 +144,8 @@ impl Runner<'_> {
     }
 }
 
-/// Builds a node's table. Its background records set one input, and its canary sets another.
+/// Builds a node's table. Each background record sets the model input `node` to 1, and the canary sets the input
+/// `NODES + node` to 1.
 fn table(setting: &Setting, node: usize, background: usize) -> Result<Dataset, SimulationError> {
     let record = |input| Record::for_probe(2 * NODES, input, 1.0, false);
     let mut records = vec![record(node); background];
@@ -152,7 +153,8 @@ fn table(setting: &Setting, node: usize, background: usize) -> Result<Dataset, S
     setting.dataset(&records)
 }
 
-/// Returns, for every input, the integer units by which one record moves that input's coordinate.
+/// Returns, for every model input, what one record with that input set to 1 adds to the input's coordinate of the sum:
+/// the clipped gradient at that coordinate, times the fixed-point scale.
 fn shifts_per_record(setting: &mut Setting) -> Result<Vec<f64>, SimulationError> {
     let (scale, clip) = (setting.operation.scale(), setting.operation.clip_norm());
     let mut record_shifts = Vec::new();

@@ -21,13 +21,14 @@ pub use tributary_training::TrainerKind;
 use crate::error::SimulationError;
 use crate::parallel::cores;
 
-/// Timeout of one call. It can be this long because the user can interrupt a simulation that hangs.
+/// Timeout of one call to a trainer process. It can be this long because the user can interrupt a simulation that
+/// hangs.
 const CALL_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Maximum number of transformers trainer processes on the CPU.
 const MAX_PYTHON_PROCESSES: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
 
-/// A simulation uses the first GPU.
+/// Selects the trainer that is built on Hugging Face transformers. If it runs on a GPU, it uses the first one.
 const TRANSFORMERS: Library = Library::Transformers { gpu: 0 };
 
 /// The compute settings and the running trainer processes.
@@ -72,7 +73,7 @@ pub fn configure(compute: Compute) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the compute settings that affect the bits of a result.
+/// Returns, as text, the compute settings that can change a floating-point result, even if only in its last bit.
 pub(crate) fn compute_fingerprint() -> String {
     let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
     let Compute { device, precision, microbatch, .. } =

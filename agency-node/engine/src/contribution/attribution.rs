@@ -1,5 +1,6 @@
 //! The attribution round, which estimates the influence of this agency's records on the fairness gap: the difference in
-//! a fairness metric between two groups. It uses the result of the preceding direction round.
+//! a fairness metric between two groups. It uses the result of the preceding direction round, which measures how that
+//! gap depends on the training data.
 
 use tributary_data::Dataset;
 use tributary_dp::Unit;
@@ -57,7 +58,8 @@ pub struct RecordInfluence {
     pub row: u32,
     /// The record's influence score; see [`Scores::score`].
     pub score: f64,
-    /// The record's weight: the probability that training keeps it, divided by the number of records of its person.
+    /// The record's weight: the probability that the subsampling of `[repair]` keeps the record (1 without repair),
+    /// divided by the number of rows in the record's privacy unit.
     pub weight: f64,
 }
 

@@ -1,6 +1,6 @@
 //! Pads the computation of a sampled round to a fixed number of rows, to prevent a timing side channel.
 //!
-//! A row that the trainer has cached costs a fraction of one that it has not. The computation is therefore padded
+//! The trainer processes a cached row in a fraction of the time of an uncached row. The computation is therefore padded
 //! separately in two strata, the table's cached first rows and its other rows, so that the duration shows neither the
 //! size of the sample nor how the sample is split between the strata.
 
@@ -68,7 +68,8 @@ pub(crate) fn missing_rows(
     );
     let split = cached_rows.min(table_rows);
     let bound = |rows| max_sampled_rows(spec, operation, rows).min(total);
-    // The total is rounded up to whole microbatches. The extra rows come from the cached stratum, which is cheaper.
+    // The total is rounded up to whole microbatches. The rows that this rounding adds come from the cached stratum,
+    // which is faster to compute.
     let uncached = if split == 0 { total } else { bound(table_rows - split) };
     let cached = bound(split).max(total - uncached);
     [

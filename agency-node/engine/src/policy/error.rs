@@ -50,7 +50,7 @@ pub enum PolicyError {
     GraphHash(String),
     /// The transformers trainer is allowed, but `transformers_model_types` is empty.
     #[error(
-        "model_families has \"transformers\": list the model types that it may load, such as transformers_model_types = [\"llama\"]"
+        "model_families has \"transformers\": list the model types that this trainer may load, such as transformers_model_types = [\"llama\"]"
     )]
     NoModelTypes,
     /// `approval.max_days` is 0.

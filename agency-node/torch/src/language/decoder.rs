@@ -98,8 +98,8 @@ impl<N> Decoders<N> {
     }
 }
 
-/// A decoder whose loss is divided by the context's length, so that neither learning rates nor clip
-/// norms depend on it.
+/// A decoder whose loss is divided by the context's length, so that neither learning rates nor clip norms depend on
+/// that length.
 #[derive(Debug)]
 pub struct LengthNormalised<N> {
     pub(super) network: N,

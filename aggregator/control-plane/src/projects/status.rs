@@ -25,7 +25,8 @@ pub struct ProjectStatus {
     pub is_over: bool,
     /// The date on which the project was closed.
     pub closed_on: Option<String>,
-    /// The charter of each dataset, with the agencies' decisions.
+    /// The charter of each dataset (the study that an agency approves to join the project), with the agencies'
+    /// decisions.
     pub charters: Vec<StudyStatus>,
 }
 
@@ -171,7 +172,7 @@ pub fn choose_project<'a>(
         // Do not fall back to no project, which would expose a member's work to all users by mistake.
         ([], Some((name, other))) => {
             format!(
-                "{other} is not in your project {name}: leave it out, or set the project to {NO_PROJECT}"
+                "{other} is not in your project {name}: leave that agency out, or set the project to {NO_PROJECT}"
             )
         }
         (several, _) => {

@@ -10,7 +10,8 @@ use crate::sql::{Transaction, map_rows, query, query_as, query_scalar};
 /// A user who has signed in through the identity provider.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Account {
-    /// The name after the role, as `ada-3f9c2a71` in `researcher/ada-3f9c2a71`. It never changes.
+    /// The part of the member name after the role, such as `ada-3f9c2a71` in `researcher/ada-3f9c2a71`. It never
+    /// changes.
     pub name: String,
     /// The identity provider's issuer identifier.
     pub issuer: String,

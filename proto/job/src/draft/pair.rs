@@ -103,7 +103,8 @@ fn infer_event_index(column: &str, [first, second]: [&str; 2]) -> Option<usize> 
     let has_outcome_word =
         |value: &str| split_words(value).iter().any(|word| word_score(word) != 0);
     if yes_index.is_some() && !has_outcome_word(first) && !has_outcome_word(second) {
-        // In a column called "censored" or "alive", 1 usually means no event, but data sets differ.
+        // In a column called "censored" or "alive", 1 usually means no event, but not in every dataset, so nothing is
+        // inferred for such a column.
         let words = split_words(column);
         let is_inverted = |word: &String| {
             word_score(word) < 0 || word.contains("censor") || NEGATIONS.contains(&word.as_str())

@@ -178,7 +178,7 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
         // The central-DP baseline needs every agency's share of the noise.
         PrivacyMode::Central => true,
         // Without noise, repeating a round after a dropout could reveal that agency's vector as the difference of the
-        // two sums. Manifest versions that repeat such rounds therefore require all agencies.
+        // two sums. Manifest versions that repeat such rounds therefore require every agency to be in every sum.
         PrivacyMode::None => version.repeats_exact_rounds(),
         _ => false,
     };
@@ -189,8 +189,8 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
     Ok(solve(n, corrupt, dropout_share, minimum)?)
 }
 
-/// Returns the maximum attempts per round. Without noise, attempts cost no privacy budget and any dropout aborts one,
-/// so the limit is raised as far as the key chains allow.
+/// Returns the maximum attempts per round. Without noise, attempts cost no privacy budget and any dropout aborts the
+/// attempt, so the limit is raised as far as the key chains allow.
 fn max_attempts(spec: &JobSpec, version: Version, rounds: u64) -> u16 {
     let requested = spec.secure_aggregation.max_attempts;
     if spec.privacy.mode.is_private() || !version.repeats_exact_rounds() {

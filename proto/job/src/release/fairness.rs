@@ -73,8 +73,8 @@ impl Plan {
             && gate_and_sum.is_some_and(|(gate, sum)| !gate.leaves_a_gap(sum))
     }
 
-    /// Checks that a received or stored state has one sum per completed fairness round, and none after the verdict
-    /// ended the job.
+    /// Checks that a received or stored state has one sum per completed fairness, direction, attribution or analysis
+    /// round, and no sum from after the verdict ended the job.
     ///
     /// # Errors
     /// A description of the mismatch.
@@ -118,18 +118,19 @@ impl Plan {
         planned.map(|planned| planned.vector_len as usize).collect()
     }
 
-    /// The direction round's sum in a state, in real units, and the standard deviation of the noise in each value.
+    /// The direction round's sum in a state, divided by its fixed-point scale, and the standard deviation of the noise
+    /// in each value.
     pub(crate) fn direction_sum(&self, state: &ModelState) -> Option<(Vec<f64>, f64)> {
         self.decode_with_noise(Operation::Direction, state.kept_sums.as_ref()?.get(1)?)
     }
 
-    /// Returns the attribution round's sum in real units, with its noise standard deviation.
+    /// Returns the attribution round's sum divided by its fixed-point scale, with its noise standard deviation.
     pub(crate) fn attribution_sum(&self, state: &ModelState) -> Option<(Vec<f64>, f64)> {
         self.decode_with_noise(Operation::Attribution, state.kept_sums.as_ref()?.get(2)?)
     }
 
-    /// Converts a sum to real units. Also returns the noise standard deviation if all agencies contributed, which is an
-    /// upper bound.
+    /// Converts a sum from fixed-point integers to real numbers. Also returns an upper bound on the noise's standard
+    /// deviation: the value for a sum to which all agencies contributed.
     fn decode_with_noise(&self, kind: Operation, sum: &[i64]) -> Option<(Vec<f64>, f64)> {
         let planned = self.for_operation(kind)?;
         let values = sum.iter().map(|value| *value as f64 / planned.scale()).collect();

@@ -10,16 +10,18 @@ use crate::model::state::{ModelState, Normalisation};
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
 
-/// A low but plausible variance of `u` for well-chosen bounds: a standard deviation of 0.1 of their width. That ratio
-/// is 0.29 for a uniform distribution, and 0.125 for a normal one with bounds at four standard deviations. If the noise
-/// floor (the smallest measurable variance) is below this constant, a warning blames wide bounds and not the noise.
+/// A low but plausible variance of `u` for well-chosen bounds: a standard deviation of 0.1 times the width of the
+/// bounds, so `(0.1 * 2)^2`. The ratio of standard deviation to width is 0.29 for a uniform distribution, and 0.125 for
+/// a normal one with bounds at four standard deviations. If the noise floor (the smallest measurable variance) is below
+/// this constant, a warning blames wide bounds and not the noise.
 const MIN_TYPICAL_VARIANCE: f64 = 0.04;
 
 pub(super) struct Statistics;
 
 impl OperationKind for Statistics {
-    /// A record contributes (present, u, u^2) per feature with |u| <= 1; a person or an agency is clipped to, or
-    /// averages to, the same norm.
+    /// A record contributes (present, u, u^2) per feature, where `present` is 0 or 1 and |u| <= 1, so its norm is at
+    /// most `sqrt(3 * features)`. Clipping or averaging keeps the contribution of a person or an agency within the same
+    /// bound.
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let moments = job.spec.data.numeric_count() * 3;
         let forest_shape = job.forest_grower.map(|grower| grower.statistics_shape());

@@ -157,8 +157,8 @@ impl JobSpec {
             (PrivacyMode::Person, None) => {
                 refuse("mode \"person\" needs the column that identifies each record's person")
             }
-            // A person column limits each person's rows, so an added record could displace another one. It would then
-            // change two contributions, although mode `record` accounts for only one.
+            // A person column limits each person's rows, so an added record could displace another one. Adding one
+            // record would then change the contributions of two records, although mode `record` accounts for only one.
             (PrivacyMode::Record, Some(_)) => refuse(
                 "mode \"record\" protects single records and needs no person column: persons are the unit of mode \
                  \"person\"",
@@ -182,7 +182,7 @@ impl JobSpec {
             (mode, Some(_)) => Err(SpecError::new(
                 "training.local",
                 format!(
-                    "mode {:?} takes one gradient step per round and has no local training; leave it out",
+                    "mode {:?} takes one gradient step per round and has no local training; remove training.local",
                     mode.name()
                 ),
             )),
@@ -191,7 +191,7 @@ impl JobSpec {
 
     fn validate_evaluation(&self) -> Result<(), SpecError> {
         let Some(evaluation) = &self.evaluation else { return Ok(()) };
-        let problem = "counts correct and incorrect predictions, which are undefined for censored records: leave it out";
+        let problem = "counts correct and incorrect predictions, which are undefined for censored records: remove [evaluation]";
         require(self.data.label.duration.is_none(), "evaluation", problem)?;
         evaluation
             .validate(EvaluationKind::from_data(&self.data))
@@ -289,7 +289,7 @@ fn check_agencies(agencies: &[String], limit: usize) -> Result<(), SpecError> {
     let count = agencies.len();
     if count < 3 {
         let problem = format!(
-            "{count} named, between 3 and {limit} are supported: in a sum of fewer, one agency that colludes with \
+            "{count} named, between 3 and {limit} are supported: in a sum of two, one agency that colludes with \
              the aggregator would see another's contribution; add {} more",
             3 - count
         );

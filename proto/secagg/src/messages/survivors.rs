@@ -18,7 +18,7 @@ pub struct SurvivorManifest {
     pub context: Digest,
     /// Hash of the set of nodes that were permitted to upload (P2 in `PROTOCOL.md`).
     pub granted_hash: Digest,
-    /// U, the nodes whose complete vectors arrived.
+    /// The nodes whose complete vectors arrived (U in `PROTOCOL.md`).
     pub survivors: NodeSet,
     /// Root hashes (over the chunk hashes) of the survivors' masked vectors, in ascending order of the node.
     pub roots: Vec<Digest>,

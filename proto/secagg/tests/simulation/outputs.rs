@@ -105,7 +105,8 @@ impl World {
         disk.attempt = 0;
     }
 
-    /// Persists a step. Returns false if the aggregator crashed just before or after.
+    /// Applies `write` to the aggregator's disk. Returns false if a simulated crash at `step` occurred just before or
+    /// just after the write.
     fn store_at_aggregator(&mut self, step: Step, write: impl FnOnce(&mut Disk)) -> bool {
         if self.crashes_here(CrashTarget::Aggregator, step, CrashTiming::Before) {
             self.crash_aggregator();

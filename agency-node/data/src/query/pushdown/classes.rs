@@ -1,5 +1,5 @@
-//! Determines the equivalence classes by which a database may group each column for a query, and the numbers that it
-//! may sum.
+//! Determines the equivalence classes by which a database may group each column for a query, and the numbers that the
+//! database may sum. An equivalence class is a set of values that the query's filters and groups cannot distinguish.
 //!
 //! The fallback is to group by exact text, which is always correct but gives more groups.
 

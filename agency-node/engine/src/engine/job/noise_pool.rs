@@ -4,11 +4,11 @@
 //! a node's commit message and its `Ready` message in secure aggregation. The pool assumes the same number of survivors
 //! as in the last attempt. An attempt that needs different noise, or finds the pool empty after the job has resumed,
 //! samples before its commit. Either way, the timing of the next message reveals only the total sampling time of the
-//! whole vector. Even for a vector that consists of a single count, that is a few nanoseconds, which is negligible
-//! beside the commit's cryptography.
+//! whole vector. If the vector consists of a single count, that total is the time of one sample, but those few
+//! nanoseconds are negligible beside the time of the commit's cryptography.
 //!
-//! In a round without noise, the pool instead caches the vector until the round is over. This module is independent of
-//! records and masks.
+//! In a round without noise, the pool instead caches the node's contribution vector until the round is over. This
+//! module is independent of records and masks.
 
 use tributary_dp::{DiscreteGaussian, DpError, PreparedNoise, SecretRng};
 use tributary_job::{AttemptKind, Operation, OperationPlan};
@@ -28,7 +28,7 @@ pub(in crate::engine) struct NoisePool {
     _usual_samplers: Vec<DiscreteGaussian>,
     /// Held only so that the precomputed table of the most recent sampler stays cached.
     last_sampler: Option<DiscreteGaussian>,
-    /// The vector of a round without noise, which is resent unchanged.
+    /// The vector of a round without noise, which every further attempt of that round resends unchanged.
     cached: Option<CachedVector>,
 }
 

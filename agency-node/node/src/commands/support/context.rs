@@ -75,7 +75,7 @@ pub struct CommandContext {
     pub requesters: BTreeMap<String, Requester>,
     /// The salt of the digests that serve as dataset versions.
     salt: Vec<u8>,
-    /// Cache of dataset versions, each of which requires reading the whole dataset.
+    /// Cache of dataset versions, by dataset name. Computing a version requires reading the whole dataset.
     versions: Mutex<BTreeMap<String, Result<String, String>>>,
     /// Cache of opened datasets.
     tables: Mutex<BTreeMap<String, Result<Records, String>>>,
@@ -279,7 +279,8 @@ impl CommandContext {
     }
 }
 
-/// Returns the node's time, and warns about a wrong system clock.
+/// Returns the node's time (the system time, except that it never goes backwards), and warns about a wrong system
+/// clock.
 pub async fn now(storage: &Storage) -> anyhow::Result<Now> {
     let (now, problem) = read_clock(storage).await?;
     warn(problem.as_deref());

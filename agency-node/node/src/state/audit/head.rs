@@ -46,7 +46,7 @@ pub enum HeadError {
     /// The file is missing or malformed.
     #[error(
         "{path} is missing or cannot be read, and without it the node cannot tell whether the audit log is complete. \
-         Restore it; if it is lost, record the gap with `agency-node audit recover --reason TEXT`",
+         Restore that file; if it is lost, record the gap with `agency-node audit recover --reason TEXT`",
         path = path.display()
     )]
     Missing {
@@ -131,11 +131,11 @@ impl HeadFile {
     }
 
     /// Checks that a log of `length` entries may be continued. `stored` is the file's head, and `hash_at` is the hash
-    /// of the log's entry at that position, if any. The log may be longer than the file says, after a crash between the
-    /// two writes.
+    /// of the last entry that `stored` counts, if the log has that entry. The log may be longer than the file says,
+    /// after a crash between appending an entry and updating the head file.
     ///
     /// # Errors
-    /// Fails if the head file is missing, or the log does not contain its head.
+    /// Fails if the head file is missing, or the log does not contain the head that the file stores.
     pub fn check(
         &self,
         stored: Option<Head>,

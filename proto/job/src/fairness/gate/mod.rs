@@ -15,7 +15,8 @@ use crate::Wording;
 use crate::evaluation::{Interval, z_score, z_score_with};
 use crate::spec::GroupSpec;
 
-/// The criteria and parameters needed to evaluate a fairness sum.
+/// The criteria and parameters needed to evaluate a fairness sum: the fairness round's noisy counts of held-out records
+/// by group, label and prediction.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Gate {
     pub(crate) spec: FairnessSpec,
@@ -76,7 +77,7 @@ pub(super) struct Criterion<'a> {
     pub(super) spec: &'a GateSpec,
     column: usize,
     pub(super) groups: &'a GroupSpec,
-    /// Among the pairs with the worst verdict, the one that exceeds the bound most.
+    /// Among the pairs of groups with the worst verdict, the one that exceeds the criterion's limit most.
     pub(super) worst: Option<Pair>,
     /// The index and record count of each group that has too few records to be compared.
     pub(super) small_groups: Vec<(usize, TooFewRecords)>,

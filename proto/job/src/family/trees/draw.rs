@@ -69,6 +69,8 @@ impl SplitRng {
         let column = chosen.unwrap_or_else(|| self.uniform_index(columns.len()));
         let (draw_of_ten, cut_index) = (self.uniform_index(10), self.uniform_index(CUTS));
         let splits_by_rank = draw_of_ten < trees.sum_kind().ranked_splits_in_ten();
+        // A categorical split either cuts the categories' ranking by outcome, or uses a random subset. In the second
+        // case, the stored cut is the negated seed for `random_subset`.
         let subset_seed = -((self.next_u32() % (MAX_EXACT_INTEGER - 1) + 1) as f32);
         let is_numeric = columns.get(column).is_none_or(|values| *values == 0);
         let cut = if is_numeric || splits_by_rank {
@@ -80,8 +82,9 @@ impl SplitRng {
     }
 }
 
-/// Returns each column's sampling probability. The input holds, per column, the times evaluated and the total squared
-/// signal in noise variances, less the 1 per evaluation expected from noise.
+/// Returns each column's sampling probability. `statistics` holds two numbers per column: how many of its splits were
+/// evaluated, and its excess signal, which is the sum over those evaluations of `signal^2 / noise variance - 1`. Pure
+/// noise has an expected excess of 0.
 pub(super) fn column_probabilities(statistics: &[f32]) -> Vec<f64> {
     let (columns, evaluations) = (
         statistics.chunks_exact(FEATURE_STATS_LEN),
@@ -120,8 +123,8 @@ pub(super) fn probabilities_from_evidence(
     }
 }
 
-/// Derives from `subset_seed` the categories that take the right branch. Each does so with probability one half, but
-/// never all or none.
+/// Derives from `subset_seed` the categories that take the right branch. Each of the `values` categories does so with
+/// probability one half. If all would take the same branch, one is moved to the other branch.
 pub(super) fn random_subset(subset_seed: f32, values: u32) -> Vec<bool> {
     let subset_seed = subset_seed as u32;
     let mut goes_right = Vec::with_capacity(values as usize);

@@ -23,7 +23,7 @@ pub const MAX_INPUTS: usize = 160_000;
 /// Default maximum number of records used per person.
 pub const DEFAULT_RECORDS_PER_PERSON: u32 = 16;
 
-/// Upper limit of records per person, which must fit into one microbatch.
+/// Upper limit of `max_records_per_person`, because one person's records must fit into one microbatch.
 pub const MAX_RECORDS_PER_PERSON: u32 = 256;
 
 /// Error message for a missing label.
@@ -72,7 +72,7 @@ pub enum BoundsFrom {
 
 impl BoundsFrom {
     /// The instruction for removing the warning about bounds that were read from a table.
-    pub const REMEDY: &str = "To remove this mark, replace them with public ones and delete data.bounds_from from the job.";
+    pub const REMEDY: &str = "To remove this warning, choose those settings from public knowledge and delete data.bounds_from from the job.";
 
     /// Returns the warning about information that epsilon does not cover, if any.
     #[must_use]
@@ -99,8 +99,8 @@ impl DataSpec {
         Self { groups: Vec::new(), ..self.clone() }
     }
 
-    /// Returns the number of model inputs. For text, this is the context length, plus one without a label for the next
-    /// token or the mask token.
+    /// Returns the number of model inputs. For text, this is the context length. Unlabelled text has one more input,
+    /// which holds the next token or the mask token.
     pub fn input_width(&self) -> usize {
         if let Some(text) = &self.text {
             // A classifier needs no next token.
@@ -160,8 +160,8 @@ impl DataSpec {
         self.max_records_per_person.unwrap_or(DEFAULT_RECORDS_PER_PERSON)
     }
 
-    /// Checks the lengths of names and values before blocks are expanded. Names may not have surrounding white space,
-    /// because table headers are trimmed.
+    /// Checks the lengths of names and values before features that cover a block of columns are expanded into single
+    /// columns. Names may not have surrounding white space, because table headers are trimmed.
     fn check_texts(&self) -> Result<(), SpecError> {
         let check_length = |field: &str, text: &str| match text.len() {
             0..=MAX_NAME_BYTES => Ok(()),

@@ -1,5 +1,6 @@
-//! Derived defaults. Rounds, optimiser, clip norm, sampling rate and measurement noise that a job file omits ("open"
-//! settings) are chosen from epsilon, the declared records and the model.
+//! Derived defaults. Rounds, optimiser, clip norm, sampling rate and measurement noise (the noise multipliers of rounds
+//! that do not train, such as evaluation) that a job file omits ("open" settings) are chosen from epsilon, the declared
+//! records and the model.
 //!
 //! A file is read before the record counts are known. Until [`JobSpec::resolve_defaults`], the job holds the values for
 //! [`PLACEHOLDER_RECORDS`], so every setting always has a value. Manifests and older nodes see only explicit values.
@@ -68,7 +69,7 @@ pub struct OmittedSettings {
     before_thirteen: bool,
 }
 
-/// Jobs with equal values are equal, whether those were explicit or defaults.
+/// Always true, so that jobs with equal values are equal, whether those were explicit or defaults.
 impl PartialEq for OmittedSettings {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -210,7 +211,8 @@ impl JobSpec {
     }
 
     /// Takes the method and the shape of trees from the job whose model this one continues, as far as the file has left
-    /// them open. Defaults differ between manifest versions, and a model can only be continued with its own settings.
+    /// them open. Defaults differ between manifest versions, and a model can only be continued with the tree settings
+    /// with which it was trained.
     pub fn inherit_defaults_from(&mut self, earlier: &Self) {
         if self.privacy.mode.is_private() == earlier.privacy.mode.is_private() {
             self.open.trees.inherit(&mut self.model, &earlier.model);
@@ -295,7 +297,8 @@ impl JobSpec {
         (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))
     }
 
-    /// Fills in the open settings for this many records, but keeps them marked as open.
+    /// Fills in the open settings for a total of `records` records over all agencies, but keeps the settings marked as
+    /// open.
     pub(super) fn fill_open(&mut self, records: u64) {
         trees::fill_model(self, records);
         if self.open.any() {

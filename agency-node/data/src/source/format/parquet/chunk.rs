@@ -26,11 +26,11 @@ pub(super) struct Chunk {
     remaining_rows: usize,
     index_page: Option<IndexPage>,
     decoder: Decoder,
-    /// The values of the file's dictionary. `dictionary_codes` has the code of each value used so far, and [`MISSING`]
-    /// for the others.
+    /// The values of this chunk's Parquet dictionary page. `dictionary_codes` has, at the same index, the batch code of
+    /// each value that a row has used so far, and [`MISSING`] for the others.
     dictionary_values: Values,
     dictionary_codes: Vec<u32>,
-    /// The definition levels of the current rows. `present` has the codes of the non-null ones.
+    /// The definition levels of the current rows. `present` has the codes of those current rows that are not null.
     levels: Vec<i16>,
     present: Vec<u32>,
 }
