@@ -1,8 +1,8 @@
 //! Exports adapters for `peft.PeftModel.from_pretrained(base, folder)`.
 //!
 //! PEFT needs two files: the adapter tensors, and a configuration that lists the adapted modules of the base model. The
-//! classification head is in neither, because it uses mean pooling over tokens, which no transformers class does. Only
-//! the model file is needed, not the layout or base model.
+//! classification head is in neither, because the head uses mean pooling over tokens, which no transformers class does.
+//! The export reads only the model file; it needs neither the parameter layout nor the base model.
 
 use std::collections::BTreeSet;
 

@@ -5,9 +5,9 @@
 //! registration, which makes the limit a valid privacy filter for adaptively chosen jobs. Spending is accounted both by
 //! each job's privacy loss distribution ([`tributary_dp::GaussianLimit`]) and by Renyi divergence at one order (Feldman
 //! and Zrnic 2021); see [`tributary_dp::account`]. Datasets about the same people share an account. A node first
-//! reserves a job's cost. For each attempt it then charges the cost, persists the charge, sends the vector and marks it
-//! as sent, always in that order. Only the unused part of a reservation is ever refunded. Every kind of release (one
-//! invocation of the privacy mechanism) is charged.
+//! reserves a job's cost. For each attempt at a round, the node then charges the cost, persists the charge, sends the
+//! vector and marks it as sent, always in that order. Only the unused part of a reservation is ever refunded. Every
+//! kind of release (one invocation of the privacy mechanism) is charged.
 //!
 //! Several jobs may be open, and their releases may interleave. Each job reserves its maximum cost, and both accounting
 //! methods act as filters on each release, whichever job it belongs to.
@@ -201,11 +201,11 @@ impl BudgetLedger {
     }
 
     /// Permanently lowers an account's epsilon limit. A lower limit is a stronger guarantee for everything that the
-    /// account has ever released. It also reduces the delta consumed by the jobs' statistical distance terms
+    /// account has ever released. A lower limit also reduces the delta consumed by the jobs' statistical distance terms
     /// (`DeltaCost::distance`), whose weight grows with epsilon.
     ///
     /// # Errors
-    /// If the dataset has no budget of its own, or the limit is not lower or leaves nothing to spend.
+    /// If the dataset has no budget of its own, or `epsilon` is not below the current limit or leaves nothing to spend.
     pub fn tighten(
         &mut self,
         dataset: &str,
@@ -217,8 +217,8 @@ impl BudgetLedger {
         self.write(BudgetEntry::Tightened { dataset, epsilon }, timestamp, identity)
     }
 
-    /// Lets a dataset share another dataset's account, under that account's terms. This is for copies, and for any
-    /// datasets that may contain the same people.
+    /// Lets a dataset share another dataset's account, under that account's terms (its `BudgetLimit`). This is for
+    /// copies of a dataset, and for any datasets that may contain the same people.
     ///
     /// # Errors
     /// If the dataset has a budget already, or `account_owner` has none.

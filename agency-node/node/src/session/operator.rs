@@ -113,8 +113,9 @@ impl OperatorState {
         Ok(now)
     }
 
-    /// Applies a policy as soon as it is saved. Without a usable one all jobs pause, because the previous policy might
-    /// allow something that was just forbidden, and a node that starts without one does nothing either.
+    /// Applies a policy as soon as it is saved. While the policy file is unusable all jobs pause, because the previous
+    /// policy might allow something that was just forbidden. A node that starts without a usable policy runs no jobs
+    /// either.
     async fn read_policy(
         &mut self,
         engine: &mut Engine,
@@ -154,8 +155,8 @@ impl OperatorState {
     }
 
     /// Records which requests need a data steward, and runs the hook once for each that does. `needs` pairs each
-    /// request's hash, in hex, with whether it needs a steward. Without a usable policy that is unknown, so only the
-    /// requesters are stored.
+    /// request's hash, in hex, with whether it needs a steward. Without a usable policy the node cannot tell which
+    /// requests need a steward, so it stores only who made each request.
     pub(super) async fn update_pending(
         &mut self,
         storage: &Storage,

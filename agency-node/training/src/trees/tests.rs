@@ -332,7 +332,7 @@ fn removing_a_unit_changes_the_sum_by_at_most_the_clip_norm() {
                 );
             }
         }
-        // A single record is never clipped, whatever its prediction.
+        // A unit of one record is never clipped at the planned clip norm, whatever its prediction.
         let batch = Batch::new(Rows::new(&inputs, 4).unwrap(), &labels).unwrap();
         assert_eq!(
             trainer.clipped_gradient_sum(&parameters, &batch, planned_clip_norm).unwrap().unclipped,
@@ -396,7 +396,8 @@ fn the_first_round_counts_every_record_once_in_each_column() {
     // Counts of negative and positive records for the categories p, q and r, and for all other values.
     assert_eq!(categories, [0.0, 1.0, 1.0, 0.0, 1.0, 0.0, 0.0, 1.0]);
     let contribution = trainer.table_counts(&table, &units, 1.0).unwrap().unwrap();
-    // Each of the 4 records adds 1 to 3 counts, so clipping to a norm of 1 scales it by 1 / sqrt(3).
+    // Each of the 4 records adds 1 to 3 counts, so clipping to a norm of 1 scales each record's contribution by 1 /
+    // sqrt(3).
     let total_count: f64 = contribution.iter().sum();
     assert!(total_count < 12.0 / 3.0f64.sqrt() + 1e-6, "each record is clipped: {total_count}");
 }

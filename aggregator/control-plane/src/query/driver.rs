@@ -144,7 +144,7 @@ pub async fn prepare_query<B: QueryBackend>(
 }
 
 /// Decides what [`submit_or_reuse`] would do, without submitting anything. If an earlier job is reused, the agencies
-/// that had refused the query then are left out of the prepared query.
+/// that refused the query at the time of that job are left out of the prepared query.
 ///
 /// # Errors
 /// [`QueryError::Query`] if too few agencies are eligible, or an error from the backend.

@@ -49,6 +49,7 @@ impl Store {
     /// an interrupted restoration. Returns false if the job is not archived.
     pub async fn begin_unarchive(&self, job: &str) -> Result<bool, StoreError> {
         let mut tx = self.pool.begin_with_row_locks().await?;
+        // The update locks the job's row. `term` is the fencing token of the job's owner.
         let lock = query("UPDATE job SET term = term + 1 WHERE id = $1 AND archive IS NOT NULL");
         if lock.bind(job).execute(&mut tx).await?.rows_affected() == 0 {
             return Ok(false);

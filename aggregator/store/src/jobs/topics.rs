@@ -1,4 +1,5 @@
-//! Job summaries for lists: the small columns, and each job's dataset and purpose.
+//! Job summaries for lists: the `job` table's short values, such as name and state, and each job's topic (its dataset
+//! and purpose).
 //!
 //! Callers derive the dataset and purpose from the specification.
 

@@ -1,4 +1,5 @@
-//! Reads large values (round sums and model states), whole or in parts for streaming.
+//! Reads large values (round sums and model states), whole or in parts for streaming. Each part is either a piece
+//! (bytes in the database) or an object in the object store.
 
 use crate::Store;
 use crate::model::{CertifiedState, StoreError};
@@ -55,7 +56,7 @@ impl Store {
     }
 
     /// Returns the 0-based part `number` of a value, or `None` after the last. A part has at most a few megabytes, or
-    /// up to 1 GB if an early version wrote the value whole.
+    /// up to 1 GB if an early version of the aggregator wrote the value whole.
     pub async fn part(
         &self,
         job: &str,
@@ -121,8 +122,8 @@ impl Store {
         let Some(size) = size(&mut tx, job, value).await? else { return Ok(None) };
         let size = usize::try_from(size).unwrap_or_default();
         let mut objects = Object::all(&mut tx, (job, &value.name())).await?.into_iter().peekable();
-        // Pieces and objects can be mixed: a restored or copied value is stored in the database, except for its lost
-        // objects.
+        // Pieces and objects can be mixed: restoring or copying a value turns its objects into pieces, but an object
+        // that is recorded as lost (missing or corrupt) keeps its row in the `object` table.
         let (mut bytes, mut object_ranges) = (Vec::new(), Vec::new());
         for number in 0.. {
             if let Some(object) = objects.next_if(|object| object.number == number) {

@@ -14,14 +14,14 @@ const MAX_DISCRETE_SIGMA: f64 = 1e5;
 pub enum LossMechanism {
     /// Gaussian noise without subsampling.
     Gaussian {
-        /// Standard deviation of the noise over the sensitivity.
+        /// Standard deviation of the noise divided by the sensitivity.
         noise_multiplier: f64,
     },
     /// Gaussian noise on a Poisson sample.
     SampledGaussian {
         /// Probability that a unit is in the sample, in (0, 1].
         sampling_rate: f64,
-        /// Standard deviation of the noise over the sensitivity.
+        /// Standard deviation of the noise divided by the sensitivity.
         noise_multiplier: f64,
     },
     /// Like `SampledGaussian`, for a group of units that are sampled independently and clipped separately: a mixture of
@@ -29,7 +29,7 @@ pub enum LossMechanism {
     SampledGroup {
         /// Probability that a unit is in the sample, in (0, 1].
         sampling_rate: f64,
-        /// Standard deviation of the noise over the sensitivity to one unit.
+        /// Standard deviation of the noise divided by the sensitivity to one unit.
         noise_multiplier: f64,
         /// Number of units in the group, 1 to 1024.
         group: u16,

@@ -1,7 +1,7 @@
 //! The model families that a job can select, each in its own module behind the `Family` trait.
 //!
-//! Outside this folder, only trainers and their conformance suite enumerate families. Trainers implement the
-//! computation.
+//! Outside this folder, only trainers and their conformance suite enumerate families. A family only describes its
+//! models; trainers compute their predictions and gradients.
 
 mod cnn;
 mod cox;
@@ -195,7 +195,8 @@ pub trait Family {
     /// it overflows `u64` or the dimensions are inconsistent.
     fn parameters(&self, inputs: u64, outputs: u64) -> Option<u64>;
 
-    /// Returns the tensor layout for `inputs` features and `outputs` logits. The dimensions must be validated.
+    /// Returns the tensor layout for `inputs` features and `outputs` logits. The caller must already have validated the
+    /// dimensions.
     fn layout(&self, inputs: usize, outputs: usize) -> ParameterLayout;
 
     /// Returns the last layer for the given number of model inputs; `None` if trainers do not expose its activations.

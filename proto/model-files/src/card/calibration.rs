@@ -1,6 +1,7 @@
 //! Calibration in words, tables and a chart, for model cards and for the reports of simulations.
 //!
-//! Verifying a card compares its Markdown with this text, so a change of wording invalidates stored cards.
+//! Verifying a card compares its Markdown with the text that this module generates, so a change of wording invalidates
+//! stored cards.
 
 use serde::{Deserialize, Serialize};
 use tributary_job::evaluation::{
@@ -122,6 +123,7 @@ fn describe(section: Section, calibration: &Calibration) -> Section {
         PredictionKind::Binary => "the outcome's rate for every record",
         PredictionKind::Classes => "the class shares for every record",
         PredictionKind::TopClass => {
+            // The wording is fixed. "Not counted" means that the evaluation does not measure the class shares.
             "equal probabilities for all classes; the class shares would do at least as well, but are not counted"
         }
         PredictionKind::Event => "the same hazards for every record",

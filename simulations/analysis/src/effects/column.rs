@@ -7,7 +7,7 @@ use tributary_job::spec::{DataSpec, FeatureSpec, ModelSpec, Scale, Transform};
 
 use super::Value;
 
-/// Maximum number of points on a column's curve.
+/// Maximum number of points on a column's effect curve (the model's prediction against the column's value).
 pub(super) const MAX_POINTS: usize = 20;
 
 /// Maximum width of a feature block (a run of numbered columns) whose columns are individually meaningful. A wider

@@ -6,8 +6,8 @@ use super::identifiers::is_dense;
 use super::leaks::{Outcomes, sort_pairs, sorted_runs};
 use crate::profile::columns::Column;
 
-/// Minimum number of distinct values to test. With fewer, trees can isolate each value by thresholds, so reading codes
-/// as numbers loses little.
+/// Minimum number of distinct values that a column needs to be tested for codes. With fewer, trees can isolate each
+/// value by thresholds, so reading codes as numbers loses little.
 const MIN_VALUES: usize = 12;
 
 /// Minimum z-score of the differences between the mean targets of adjacent values.
@@ -22,8 +22,8 @@ const MAX_ORDERED_SHARE: f64 = 0.5;
 /// appearance.
 const SMOOTH_FREQUENCIES: f64 = 1.7;
 
-/// Codes that are numbered by frequency have smooth frequencies, like counts. A column with smooth frequencies is
-/// therefore still tested for being such codes if it has at least this many distinct values.
+/// Codes that are numbered in order of frequency have smooth frequencies, as a column of counts does. A column with
+/// smooth frequencies is therefore still tested for being such codes if it has at least this many distinct values.
 const MIN_RANKED_VALUES: usize = 100;
 
 /// Codes such as diagnoses are typically at least this many units of their last digit apart.
@@ -101,12 +101,13 @@ fn varies_erratically(sorted_pairs: &[(f64, f64)], score: impl Fn(f64) -> f64) -
         return false;
     }
     // Each term is the squared, standardised difference between the mean scores of two adjacent values. If the target
-    // does not depend on the value, it is chi-squared with mean 1 and variance 2.
+    // does not depend on the value, the term is chi-squared with mean 1 and variance 2.
     let term = |a: (f64, f64), b: (f64, f64)| {
         (a.0 / a.1 - b.0 / b.1).powi(2) / (1.0 / a.1 + 1.0 / b.1) / variance
     };
     let terms: Vec<f64> = groups.windows(2).map(|pair| term(pair[0], pair[1])).collect();
     let count = terms.len() as f64;
+    // The amount by which the mean term exceeds 1, its expected value under chance alone.
     let excess = terms.iter().sum::<f64>() / count - 1.0;
     // Test `excess` twice: against the terms' theoretical variance, and against their empirical variance, which a few
     // large jumps or a rare outcome inflate. With few values the second test cannot reach `MIN_Z_SCORE`, so it
@@ -139,8 +140,8 @@ fn ranges(groups: &[(f64, f64)], rows: f64) -> Vec<(f64, f64)> {
 
 /// Whether a numeric target may hold codes such as 401.9 or 5812: a few irregular values, nearly all of them common.
 ///
-/// By contrast, measurements take most values at their precision, have rare values in their tails, or are round
-/// numbers.
+/// By contrast, measurements take most of the values that their decimal places allow within their range, have rare
+/// values in their tails, or are round numbers.
 pub(crate) fn may_be_codes(column: &Column) -> bool {
     let numbers: Vec<(f64, u64)> =
         column.values().filter_map(|value| Some((value.number()?, value.rows))).collect();

@@ -1,5 +1,5 @@
-//! One agency's table, read as `simulate run` and a node read it. The format is detected from the file, and settings
-//! supply the rest.
+//! One agency's table, read as `simulate run` and a node read it. The format is detected from the file, and
+//! `FileSettings` supplies what cannot be detected.
 
 use std::path::Path;
 
@@ -61,7 +61,7 @@ fn asks_for_date(ambiguity: &Ambiguity) -> bool {
     matches!(ambiguity.setting, Setting::Date | Setting::FirstYear) && ambiguity.asks_for_setting
 }
 
-/// Returns the label by which remarks name a column. Remarks are also looked up by it.
+/// Returns the label by which remarks name a column. A column's remarks are found by searching for this label.
 pub(super) fn column_label(name: &str) -> String {
     format!("column {name:?}")
 }

@@ -1,8 +1,8 @@
 //! Synthetic income data, for demonstrating a model's bias by sex without downloads.
 //!
-//! The output is the same folder of CSV files as for real tables. Income depends on work, education and sex roughly as
-//! in a census, and all agencies share one distribution. Rows can be removed selectively at some agencies, a bias that
-//! neither the remaining rows nor local accuracy reveals. This module is independent of jobs.
+//! The output is a folder of CSV files with the same layout as for real tables. Income depends on work, education and
+//! sex roughly as in a census, and all agencies share one distribution. Rows can be removed selectively at some
+//! agencies, a bias that neither the remaining rows nor local accuracy reveals. This module is independent of jobs.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -23,7 +23,8 @@ const MANIFEST_MARKER: &str = "# Written by `simulate sweep --kubernetes`.";
 /// Writes the manifest, replacing an earlier generated one.
 ///
 /// # Errors
-/// If a path is not on the volume, a value cannot be written into a manifest, or `path` is another kind of file.
+/// If one of the sweep's paths is not below `--mount`, a value cannot be written into a manifest, or `path` exists and
+/// is not a generated manifest.
 pub fn write(sweep: &Submission<'_>, path: &Path) -> Result<(), SimulationError> {
     let manifest = manifest(sweep)?;
     if path.exists() && !is_manifest(path) {

@@ -53,7 +53,7 @@ pub(super) struct FileEvidence {
     /// Whether semicolons separate the cells, as is usual with decimal commas.
     semicolons: bool,
     /// The maximum, over all columns, of the number of cells with a decimal point minus the number of contradicting
-    /// cells. One row changes it by at most two, which a sum over the columns would not guarantee.
+    /// cells. One row changes this maximum by at most two, which a sum over the columns would not guarantee.
     points: u64,
     /// The corresponding maximum for cells with a decimal comma.
     commas: u64,
@@ -123,7 +123,7 @@ pub(super) fn consists_of(cells: u64, counts: &Counts) -> bool {
 pub(super) fn infer(counts: &Counts, file: FileEvidence) -> Result<Inferred, UnresolvedSetting> {
     let proposed = propose(counts, file)?;
     // Cells that the file format types as numbers are affected only if the column is inferred to hold dates, which
-    // requires a majority of other cells. The `+ 2` is the margin for a neighbouring table.
+    // requires a majority of cells that are not typed as numbers. The `+ 2` is the margin for a neighbouring table.
     let has_few_typed = counts[Class::Typed] > 0 && 2 * counts[Class::Typed] <= counts.total() + 2;
     if !is_format_sensitive(counts) && !has_few_typed {
         return Ok(proposed);
@@ -223,8 +223,8 @@ pub(super) fn own_decimal_mark(counts: &Counts) -> Option<char> {
     let (points, commas, ambiguous) =
         (counts.points(), counts.commas(), counts.ambiguous_numbers());
     let decides = |evidence| ambiguous == 0 || is_enough_evidence(evidence, ambiguous);
-    // Reading 7.412 as 7412 requires at least as many cells with a decimal comma, because a few hand-typed commas can
-    // occur in a machine-written column.
+    // Reading 7.412 as 7412 requires at least as many cells with a decimal comma as ambiguous cells like 7.412, because
+    // a few hand-typed commas can occur in a machine-written column.
     if has_consensus(commas, points) && decides(commas) && commas >= counts[Class::AmbiguousPoint] {
         return Some(',');
     }
@@ -249,8 +249,8 @@ fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, Unr
             && has_consensus(supporting, contrary)
     };
     let is_comma_file = file.semicolons && is_supported(file.commas, file.points);
-    // If the mark separates thousands, the column also has numbers below 1,000 without a mark, but no larger ones. A
-    // column with three fixed decimals has no numbers without a mark.
+    // If the mark separates thousands, the column also has numbers below 1,000 without a mark, and every larger number
+    // has the mark. A column with three fixed decimals has no numbers without a mark.
     let small = counts[Class::Small];
     let has_thousands = |marked, contrary| {
         is_enough_evidence(small, marked)
@@ -336,8 +336,8 @@ impl Inferred {
     }
 
     /// Returns the format that registration stores. A decimal mark or date order that only a few cells support is
-    /// omitted if no ambiguous cell needs it: the column's type suffices to parse those few cells, and they should not
-    /// decide how ambiguous cells of later exports are parsed.
+    /// omitted if no ambiguous cell needs it: the column's type suffices to parse those few cells, and so few cells
+    /// should not decide how ambiguous cells of later exports are parsed.
     pub(super) fn stored(self, counts: &Counts) -> Self {
         match self {
             Self::Numbers(Some(','))
@@ -360,7 +360,7 @@ impl Inferred {
         }
     }
 
-    /// Orders results by how much evidence they need.
+    /// Returns a rank that is higher for formats that need more evidence.
     fn rank(self) -> u8 {
         match self {
             Self::Text => 0,

@@ -190,8 +190,8 @@ fn merge_is_rejected_for_open_jobs_looser_terms_or_other_units() {
     assert_eq!(why, MergeError::DifferentUnits(ProtectedUnit::Person, ProtectedUnit::Record));
 }
 
-/// If a copy of the node directory merged two budgets and kept spending, that spending counts once in each of the
-/// original ledger's budgets.
+/// If a copy of the node directory merged two budgets and then spent more, the spending after the merge counts once in
+/// each of the original ledger's budgets.
 #[test]
 fn absorbed_spending_of_a_merged_account_counts_in_each_original() {
     let identity = identity();

@@ -36,7 +36,7 @@ pub struct JobBrief {
     /// The aggregator's address and the fingerprint of its pinned key.
     pub aggregator: [String; 2],
     /// The aggregator's identifier of the submission. Jobs name no person, but the central team can look up the
-    /// submitter by it.
+    /// submitter by this identifier.
     pub submission: String,
     /// The study that the job names, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -166,7 +166,7 @@ pub struct PrivacySummary {
 /// The effect of a job on the privacy budget.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct BudgetImpact {
-    /// Epsilon that all jobs have spent or reserved (committed) so far.
+    /// The committed epsilon: what all jobs have spent so far, together with what they have reserved.
     pub committed: f64,
     /// Epsilon committed over all jobs, including this one.
     pub would_be: f64,
@@ -180,7 +180,7 @@ pub struct BudgetImpact {
     pub year_limit: f64,
     /// The delta at which these epsilons are computed.
     pub delta: f64,
-    /// For a query, the fraction of the dataset's budget that it may use.
+    /// For a query, the fraction of the dataset's total budget that the query may use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub share: Option<f64>,
 }

@@ -13,8 +13,8 @@ use super::categories::{ColumnCategories, display_text};
 /// Maximum number of categories in the text output. JSON has all of them.
 const MAX_SHOWN_CATEGORIES: usize = 30;
 
-/// The report. Each change is how the gap would change without the records, so a negative value means that they widen
-/// it.
+/// The report. Each `change` concerns a set of records: the whole agency, one category or one record. It estimates the
+/// gap without those records minus the gap with them, so a negative value means that those records widen the gap.
 #[derive(Debug, Serialize)]
 pub(super) struct Report {
     /// The job's hash, hex.

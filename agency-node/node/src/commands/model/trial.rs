@@ -70,8 +70,8 @@ fn report(
     (trainers, policy): (&Trainers, &Policy),
     options: &Options,
 ) -> anyhow::Result<()> {
-    // Apply the policy even to a trial: a model that it refuses might use up the memory that a running daemon needs,
-    // or run code that the policy does not allow.
+    // Apply the policy even to a trial: a model that the policy refuses might use up the memory that a running daemon
+    // needs, or run code that the policy does not allow.
     policy
         .check_model(job)
         .and_then(|()| policy.check_size(job))
@@ -91,7 +91,7 @@ fn report(
             if host_bytes > 0 { gib(host_bytes) } else { String::new() },
         ),
         ("peak memory of a GPU", gpu_bytes.map(gib).unwrap_or_default()),
-        ("memory estimate for the policy", gib(estimated_bytes)),
+        ("memory estimate that the policy checks", gib(estimated_bytes)),
         ("seconds per record", format!("{:.3}", measurement.seconds_per_record)),
         ("seconds per round", format!("{seconds:.1}, for {rows} records of full length")),
     ];

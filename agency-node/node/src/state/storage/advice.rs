@@ -10,7 +10,7 @@ pub(super) fn advice(error: &sqlx::Error) -> &'static str {
     match code.map(|code| code & 0xff) {
         // `SQLITE_CORRUPT` or `SQLITE_NOTADB`.
         Some(11 | 26) => {
-            "Keep the file and restore a backup in its place (`agency-node backup restore`), then start the node again"
+            "Move the file aside and keep it, restore a backup (`agency-node backup restore`), then start the node again"
         }
         // `SQLITE_BUSY` or `SQLITE_LOCKED`.
         Some(5 | 6) => "End the program that uses the file, then start the node again",

@@ -2,7 +2,8 @@
 //!
 //! The hub sends the last known head to each connecting node, and only the node can determine that its ledger is an
 //! outdated copy. The hub prevents a node with such a copy from replacing a node with a longer ledger. Once a head is
-//! known, the hub also refuses node software that lacks this check. The hub never sees ledger contents.
+//! known, the hub also refuses node software that cannot compare its ledger with that head. The hub never sees ledger
+//! contents.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
@@ -73,8 +74,8 @@ impl Hub {
         Ok(self.ledgers.known.get(agency).copied())
     }
 
-    /// Records the head reported in the agency's current session. The latest report wins even if the ledger is shorter,
-    /// because the agency has accepted the shorter ledger.
+    /// Records the head reported in the agency's current session. The reported head replaces the known head even if it
+    /// has fewer entries, because the agency has accepted the shorter ledger.
     pub(super) fn record_ledger_head(&mut self, agency: &str, head: LedgerMark) {
         self.ledgers.head_sent_at.remove(agency);
         if self.ledgers.known.insert(agency.to_owned(), head) != Some(head) {

@@ -86,7 +86,7 @@ impl Connections {
             encoding.fetch_one(&mut test_connection).await.map_err(convert_error)?;
         test_connection.close().await.map_err(convert_error)?;
         if encoding != "UTF8" {
-            let problem = format!("its encoding is {encoding}; create one with ENCODING 'UTF8'");
+            let problem = format!("its encoding is {encoding}; create a database with ENCODING 'UTF8'");
             return Err(StoreError::Unsuitable { database: name.to_string(), problem });
         }
         let mut pool = PgPoolOptions::new()
@@ -145,7 +145,7 @@ impl Connections {
         Ok(connection)
     }
 
-    /// Runs a statement outside a transaction.
+    /// Runs a single statement: a `SELECT` directly, and any other in its own transaction under the write lock.
     pub(super) async fn run(&self, statement: Statement) -> Result<StatementResult, StoreError> {
         if statement.text.trim_start().starts_with("SELECT") {
             return self.check_out().await?.run(statement).await;
@@ -183,7 +183,7 @@ impl Connections {
         }
     }
 
-    /// Diagnoses a slow connection attempt. The pool would keep retrying and then time out without the cause.
+    /// Diagnoses a slow connection attempt. The pool would keep retrying and then time out without reporting the cause.
     async fn diagnose_connection(&self) -> Option<StoreError> {
         tokio::time::sleep(Duration::from_millis(500)).await;
         if self.pool.size() < MAX_CONNECTIONS {

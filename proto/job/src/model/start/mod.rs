@@ -64,7 +64,7 @@ impl Predecessor {
         check_continuation(job.manifest(), &new.spec)?;
         let certificate = verify_certificate(&job, certificate)?;
         if certificate.state_hash.to_string() != start.state_hash {
-            return Err(to_error(&"its certificate is for a state other than the named one"));
+            return Err(to_error(&"its certificate is for a state other than the one that the new job names"));
         }
         Ok(Self { state: certificate.state_hash, job })
     }
@@ -131,20 +131,20 @@ pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), Star
         && previous.method != current.method
     {
         return Err(StartError(format!(
-            "the trees of job {} were grown by another method: set model.method = {}, or submit this job as a new one",
+            "the trees of job {} were grown by another method: set model.method = {}, or submit this job without --from-job",
             old.name,
             serde_json::json!(previous.method)
         )));
     }
     Err(StartError(format!(
         "{} must be as in job {}, or its parameters would mean something else; copy that setting, or submit this job \
-         as a new one",
+         without --from-job",
         differing.join(" and "),
         old.name
     )))
 }
 
-/// Checks that the new model has capacity for the old job's trees and its own.
+/// Checks that the new model has capacity for the old job's trees plus those that the new job adds.
 fn check_tree_capacity(old: &JobSpec, new: &JobSpec) -> Result<(), StartError> {
     let (Some(previous), Some(current)) =
         (old.model.family().forest(), new.model.family().forest())
@@ -157,14 +157,14 @@ fn check_tree_capacity(old: &JobSpec, new: &JobSpec) -> Result<(), StartError> {
         return Ok(());
     }
     Err(StartError(format!(
-        "the model of job {} may have {} trees, and this job adds {added}: set model.trees to {needed}",
+        "the model of job {} has up to {} trees, and this job adds {added}: set model.trees to {needed}",
         old.name, previous.trees
     )))
 }
 
 /// Checks that the new job holds out only records that the old one held out. A smaller holdout is a subset of a larger
 /// one if both are selected the same way: by person or, from manifest version 2, by record content, which includes the
-/// record's groups.
+/// record's values in the `data.groups` columns.
 fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError> {
     let holdout_fraction =
         |spec: &JobSpec| spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout);
@@ -184,8 +184,8 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
         (false, _) => "leave out [evaluation]".to_owned(),
     };
     Err(StartError(format!(
-        "job {} has trained its model on records that this one would hold out to measure it; {remedy}, or submit this \
-         job as a new one",
+        "job {} has trained its model on records that this job would hold out for evaluation; {remedy}, or submit this \
+         job without --from-job",
         old.spec.name
     )))
 }

@@ -1,8 +1,8 @@
 //! Detects the header and delimiter of a CSV file.
 //!
 //! The delimiter is detected from the header alone. The number of title lines above it, and the end of a quoted column
-//! name, also depend on the lines below. A node therefore detects them once, at registration, and stores them.
-//! Otherwise a record could change which line is the header.
+//! name, also depend on the lines below. A node therefore detects the numbers of title lines and header lines once,
+//! when the dataset is registered, and stores both. Otherwise a record could change which line is the header.
 
 use std::io::Read;
 
@@ -33,7 +33,7 @@ pub(super) struct HeaderPosition {
 }
 
 /// Reads the header and returns it with its position. `above` and `lines` are detected if they are `None`. If `fixed`
-/// is true, the declared delimiter is kept.
+/// is true, `records.delimiter` is used instead of a detected delimiter.
 ///
 /// # Errors
 /// [`DataError::Empty`] if there is no header, or an I/O error.
@@ -81,7 +81,7 @@ pub(super) fn read<R: Read>(
 }
 
 /// Detects the number of lines above the header, and the delimiter, from the file's first lines. `fixed` is the
-/// declared delimiter, if any.
+/// delimiter that the caller specified, if any.
 fn detect(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
     let lines = lines.get(..2 * MAX_TITLE_LINES).unwrap_or(lines);
     let found = find_header_candidate(lines, fixed);
@@ -157,7 +157,8 @@ fn find_header_candidate(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
             {
                 let below = lines.iter().skip(above + 1).find(|line| !line.trim_ascii().is_empty());
                 // A supposed title of several lines could instead be the start of a one-column table of texts. This
-                // line is then accepted as the header only if the next non-empty line has as many cells.
+                // line is then accepted as the header only if the next non-empty line has the same number of cells as
+                // this line.
                 if !has_multiline_title
                     || below.is_some_and(|row| split_cells(row, delimiter).len() == names.len())
                 {
@@ -176,7 +177,7 @@ fn find_header_candidate(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
 }
 
 /// Returns the delimiter of a header that starts at the first line. If its first name spans several lines, the
-/// delimiter is sought after them.
+/// delimiter is detected from those lines joined together.
 pub(super) fn header_delimiter(lines: &[&[u8]]) -> u8 {
     let first = lines.first().copied().unwrap_or_default();
     let first_line_delimiter = best_delimiter(first);

@@ -60,7 +60,8 @@ pub struct CsvDialect {
     /// Whether quoted cells may span lines. They may if this is unset.
     pub multiline: Option<bool>,
     /// The rule that distinguishes new rows from the continuation lines of a quoted cell. If it is unset, a default
-    /// rule applies when `multiline` is true, and otherwise only the quotation marks decide.
+    /// rule applies. Either rule is used only when `multiline` is `Some(true)`; when `multiline` is unset, only the
+    /// quotation marks decide.
     pub text_rule: Option<TextRule>,
     /// The quoting convention. Takes precedence over `multiline` and `text_rule`.
     pub quoting: Option<Quoting>,
@@ -158,7 +159,7 @@ impl<R: Read> CsvTable<R> {
         Self { keeps_blank_rows, ..self }
     }
 
-    /// Refines a missing-column error if a later line contains the name and may be the real header.
+    /// Refines a missing-column error if a later line contains the missing column's name and may be the real header.
     fn suggest_later_header(&self, error: DataError) -> DataError {
         let DataError::MissingColumn { column, .. } = &error else { return error };
         let lines = self.records.buffered_lines();
