@@ -43,8 +43,8 @@ impl Node {
     }
 
     /// Writes the example policy for these datasets and this minimum number of survivors, with a yearly epsilon limit
-    /// too high to matter. It requires no approval and trusts the aggregator's roster; see [`Node::require_approval`]
-    /// and [`Node::pin`].
+    /// too high to matter. The policy requires no approval and trusts the aggregator's roster; see
+    /// [`Node::require_approval`] and [`Node::pin`].
     pub fn write_policy(&self, datasets: &[&str], min_survivors: usize) {
         self.daemon.write_permissive_policy(datasets, min_survivors).unwrap();
     }

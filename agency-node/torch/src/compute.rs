@@ -92,7 +92,7 @@ fn no_cuda_reason(has_driver: bool, has_cuda_library: bool) -> &'static str {
              with the libraries that it needs"
         }
         (true, true) => {
-            "libtorch sees no CUDA device: check that the driver is new enough for it, and CUDA_VISIBLE_DEVICES"
+            "libtorch sees no CUDA device: check CUDA_VISIBLE_DEVICES, and that the driver is new enough for libtorch"
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The sandbox that the trainer program enters before it receives a record.
 //!
-//! The program keeps its socket, memory and threads. Landlock restricts only threads that start later, so file access
-//! is restricted before any other thread exists. System calls are filtered after the compute device is opened.
+//! The program can still use its socket to the node, allocate memory and start threads. Landlock restricts only the
+//! calling thread and the threads that it starts later, so file access is restricted before any other thread exists.
+//! System calls are filtered after the compute device is opened.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -46,7 +47,7 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
             libraries.iter().find(|library| data_dir.iter().any(|dir| dir.starts_with(library)))
         {
             return Err(format!(
-                "the data directory is in {}, which a trainer on a GPU must read: move it elsewhere",
+                "the data directory is in {}, which a trainer on a GPU must read: move the data directory elsewhere",
                 folder.display()
             ));
         }
@@ -187,7 +188,7 @@ mod tests {
         gpu.devices.push(device.clone());
         let exposed = Confinement { readable: vec![dir.path().to_owned()], ..gpu.clone() };
         let sandboxed_thread = std::thread::spawn(move || {
-            assert!(lock_files(Some(&assets), Some(&exposed)).unwrap_err().contains("move it"));
+            assert!(lock_files(Some(&assets), Some(&exposed)).unwrap_err().contains("move the data directory"));
             let lock = lock_files(Some(&assets), Some(&gpu)).unwrap();
             std::fs::write(&device, "y").unwrap();
             std::fs::read_dir("/usr/lib").unwrap();

@@ -29,14 +29,14 @@ pub const WINDOW_BATCH_SIZE: usize = 16;
 /// * A decoder's row is a window of tokens plus the next token. Its loss is the summed cross-entropy divided by the
 ///   context length. Labels are ignored.
 /// * An encoder's row is a text to classify or, if the job has no label, a window in which
-///   [`tributary_data::language::masking`] masks some tokens. The loss is then their summed cross-entropy divided by
-///   the maximum number of masked tokens per window.
+///   [`tributary_data::language::masking`] masks some tokens. Without a label, the loss is the masked tokens' summed
+///   cross-entropy divided by the maximum number of masked tokens per window.
 /// * A convolutional network reads a row as an image. A survival model has the loss of [`crate::survival::cox`]. A
 ///   model that predicts values of the row itself has their mean squared error as its loss, and ignores labels.
 /// * Clipping applies to a privacy unit (see [`Batch`]): the sum of its records' gradients.
 /// * A record's gradient and its unit's clip factor depend, bit for bit, only on that unit and the parameters, not on
 ///   other units or on the position in the batch. The sensitivity bound relies on this. (The order in which a unit's
-///   records are added may depend on its position; [`unit_float_error`](crate::unit_float_error()) holds for any
+///   records are added may depend on the unit's position; [`unit_float_error`](crate::unit_float_error()) holds for any
 ///   order.)
 /// * A whole unit contributes exact zeros if one of its records has a non-finite gradient or a label that is not a
 ///   class.
@@ -106,8 +106,9 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
-    /// Returns the counts that a tree model needs before training, summed over privacy units with each unit's counts
-    /// clipped. Returns `None` for models that use means and variances instead.
+    /// Returns the counts that a tree model needs before training (records per bin of each column, by outcome), summed
+    /// over privacy units with each unit's counts clipped. Returns `None` for models that use means and variances
+    /// instead.
     ///
     /// # Errors
     /// An unusable clip norm.
@@ -212,7 +213,7 @@ pub trait Trainer: Send {
 
     /// As [`Trainer::window_losses`], for pooled data. Up to [`WINDOW_BATCH_SIZE`] adjacent windows may be batched,
     /// which is fastest when their lengths are similar. The last bits of a window's losses then depend on the other
-    /// windows, so nothing derived from them may leave an agency.
+    /// windows, so nothing derived from these losses may leave an agency.
     ///
     /// # Errors
     /// As [`Trainer::window_losses`].
@@ -254,14 +255,14 @@ pub trait Trainer: Send {
         Ok(total)
     }
 
-    /// Maximum number of tokens (or predicted values) per window that [`Trainer::window_losses`] counts; 0 for other
-    /// models.
+    /// Maximum number of tokens (or predicted values) per window that [`Trainer::window_losses`] counts; 0 for models
+    /// that do not support that method.
     fn window_tokens(&self) -> usize {
         0
     }
 
     /// Returns a survival model's losses on a batch whose labels are encoded as in
-    /// [`Dataset::labels`](tributary_data::Dataset::labels). Units are ignored.
+    /// [`Dataset::labels`](tributary_data::Dataset::labels). The batch's grouping into privacy units is ignored.
     ///
     /// # Errors
     /// As [`Trainer::predict`], and [`TrainerError::Unsupported`] if the model is not a survival model.

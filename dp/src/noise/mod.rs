@@ -68,8 +68,8 @@ impl DiscreteGaussian {
         self.layout.sigma
     }
 
-    /// Bound on the total variation distance between one sample and the discrete Gaussian with
-    /// parameter [`DiscreteGaussian::sigma`] (or the few units in the last place above it).
+    /// Bound on the total variation distance between one sample and the discrete Gaussian with parameter
+    /// [`DiscreteGaussian::sigma`] (strictly, with the realised sigma before it is rounded down).
     pub fn total_variation(&self) -> f64 {
         self.layout.total_variation
     }
@@ -102,12 +102,11 @@ impl DiscreteGaussian {
 /// probability is off by at most 2^-128 and the probability of all values beyond the table is below 2^-128.
 ///
 /// Two levels: for x1, x2 from N_Z(0, s^2) the distribution of `x1 + k x2` is, completing the square,
-/// `exp(-x^2 / (2 (1+k^2) s^2)) * sum_y exp(-(y - c_x)^2 / (2v))` up to a constant, with
-/// `v = s^2 / (1+k^2)`. By Poisson summation the sum over y is constant in x up to a factor in
-/// `1 +- e`, `e = 2 sum_m exp(-2 pi^2 m^2 v)`. So the distribution is, pointwise within `(1+e)/(1-e)`, the
-/// discrete Gaussian with `sigma^2 = (1+k^2) s^2`. The rule `1 + k^2 <= sigma / 2.13` gives
-/// `v >= 2.13^2`, e < 2.6e-39 and a total variation of at most `e / (1-e) < 2^-128`, plus that of two
-/// tables.
+/// `exp(-x^2 / (2 (1+k^2) s^2)) * sum_y exp(-(y - c_x)^2 / (2v))` up to a constant, with `v = s^2 / (1+k^2)`. By
+/// Poisson summation the sum over y is constant in x up to a factor in `1 +- e`, `e = 2 sum_m exp(-2 pi^2 m^2 v)`. So
+/// the distribution is, pointwise within `(1+e)/(1-e)`, the discrete Gaussian with `sigma^2 = (1+k^2) s^2`. The rule
+/// `1 + k^2 <= sigma / 2.13` gives `v >= 2.13^2`, e < 2.6e-39 and a total variation of at most `e / (1-e) < 2^-128`,
+/// plus the one-table bound for each of the two draws.
 ///
 /// # Errors
 /// If `sigma` is outside [0.5, 2^28].

@@ -25,7 +25,7 @@ impl PrivacyStatement {
     ///
     /// # Errors
     /// [`DpError::NoGuarantee`] in mode `none`, or if the list of releases is empty, names a kind twice or with an
-    /// invalid label, or has an auxiliary kind with a count of zero.
+    /// invalid label, or has a count of zero in any entry but the last (the main release).
     pub fn job(&self) -> Result<JobPrivacy, DpError> {
         let claims = self.claims.as_ref().ok_or(DpError::NoGuarantee)?;
         let Some((main, others)) = claims.releases.split_last() else {
@@ -54,8 +54,8 @@ impl PrivacyStatement {
     }
 
     /// Recomputes everything and compares: texts exactly, numbers to a relative tolerance of 1e-9. The software's
-    /// version and the identification are not derived and not compared, except that an audit's lower bound above
-    /// epsilon refutes the statement.
+    /// version and the job's description in `about` are not derived and not compared, except that an audit's lower
+    /// bound above epsilon refutes the statement.
     ///
     /// # Errors
     /// [`DpError::Mismatch`] with the first claim that does not hold.

@@ -19,8 +19,8 @@ pub struct JobHash(pub [u8; 32]);
 /// Prefix of a simulated job's nonce: the word "simulation" in hex.
 const SIMULATED_NONCE_PREFIX: &str = "73696d756c6174696f6e";
 
-/// Returns the hex nonce of a simulated job. It marks the evidence itself as a simulation, whose noise gives no
-/// privacy.
+/// Returns the hex nonce of a simulated job. The nonce is part of the manifest, so the job's evidence shows that the
+/// job was a simulation, whose noise gives no privacy.
 #[must_use]
 pub fn simulated_nonce(unique_suffix: &[u8; 32]) -> String {
     format!("{SIMULATED_NONCE_PREFIX}{}", hex::encode(unique_suffix))

@@ -38,7 +38,7 @@ fn interpreter_problem(python: &Path) -> Option<String> {
         return None;
     }
     Some(format!(
-        "`python3 -m pip` does not run; {INSTALL_ADVICE}, or `python3 -m ensurepip --user`"
+        "`python3 -m pip` does not run; {INSTALL_ADVICE}, or run `python3 -m ensurepip --user`"
     ))
 }
 

@@ -71,7 +71,8 @@ pub struct EngineSetup {
     pub trainers: TrainerFactory,
     /// Threads that mask and hash a vector.
     pub threads: NonZeroUsize,
-    /// Whether training rounds are padded so that their duration hides the sample size. Simulations do not need this.
+    /// Whether training rounds are padded in time so that their duration hides the sample size. Simulations do not need
+    /// this.
     pub constant_time: bool,
     /// Whether this agency is simulated. Real agencies refuse jobs that are marked as simulations, because the evidence
     /// of such jobs needs no agency's signature.
@@ -95,7 +96,7 @@ pub struct DatasetSource {
     /// Reads the rows that a statistical analysis uses. As with `load`, no cell value may cause a failure.
     pub read_analysis: AnalysisReader,
     /// Returns the version of the source's current contents. Equal bytes give equal versions, and no other party can
-    /// compute them. It is called before every round, so it should be fast if nothing has changed.
+    /// compute a version. The function is called before every round, so it should be fast if nothing has changed.
     pub version: DatasetVersion,
 }
 
@@ -237,7 +238,8 @@ pub enum StateChange {
         /// The key epoch's number and its restart count.
         number: (u32, u8),
     },
-    /// A certified state with the resulting client state, to be stored atomically.
+    /// A certified state with the resulting client state (what the agency keeps privately between rounds), to be stored
+    /// atomically.
     State {
         /// The job's hash, hex.
         job: String,
@@ -262,11 +264,11 @@ pub enum StateChange {
         /// The encoded client state.
         client_state: Secret,
     },
-    /// Records which table determines a job's held-out records from the job's next release on.
+    /// Pins a job to the table that it has loaded, before the first release that depends on which records are held out.
     HeldOut {
         /// The job's hash, hex.
         job: String,
-        /// An identifier of the table that reveals nothing to other parties.
+        /// The table's fingerprint, which reveals nothing to other parties.
         table: String,
     },
     /// The aggregator's signature on the head of a job log.
@@ -328,7 +330,7 @@ pub enum StateChange {
         study: String,
         /// The decision that supersedes all earlier ones.
         decision: Decision,
-        /// Hex hashes of previously ended studies that are deleted to make room.
+        /// Hex hashes of previously ended studies that are deleted to stay within `MAX_ENDED_STUDIES`.
         forgotten: Vec<String>,
     },
 }
@@ -357,7 +359,8 @@ pub struct StoredJob {
     pub answered: Option<(u32, u8)>,
     /// The encoded client state.
     pub client_state: Option<Vec<u8>>,
-    /// Identifies the table that determines the held-out records. `None` until a release depends on it.
+    /// The fingerprint of the table to which the job is pinned. `None` until a release depends on which records are
+    /// held out.
     pub held_out: Option<String>,
 }
 
@@ -422,7 +425,7 @@ impl Engine {
         self.consent = consent;
     }
 
-    /// Sets the identifier that distinguishes this process from a copy of the node: its start time in Unix
+    /// Sets the identifier that distinguishes this process from a copy of the node: the process's start time in Unix
     /// milliseconds, and 8 random bytes.
     pub fn set_process_id(&mut self, process: [u8; 16]) {
         self.process_id = Some(process);
@@ -580,7 +583,8 @@ impl Engine {
         out
     }
 
-    /// Passes a state chunk to the jobs that await it as their initial state, or otherwise to its own job.
+    /// Passes a state chunk to the jobs that await it as their initial state, or otherwise to the job that `chunk.job`
+    /// names.
     fn handle_state_chunk(&mut self, chunk: &session::StateChunk, out: &mut Vec<Output>) {
         let mut is_awaited = false;
         for job in &mut self.jobs.training {

@@ -8,7 +8,7 @@ use time::{Duration, OffsetDateTime, Weekday};
 
 use super::error::HoursError;
 
-/// Minutes of a day.
+/// The number of minutes in a day.
 const MINUTES_PER_DAY: u16 = 24 * 60;
 
 /// A time window in UTC. If `to` is not after `from`, the window extends into the next day.

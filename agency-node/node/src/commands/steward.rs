@@ -43,9 +43,9 @@ pub enum Steward {
         /// Register a key that was made elsewhere (`steward key`): the public key in hex.
         #[arg(long, value_name = "HEX", conflicts_with = "passphrase_file")]
         public: Option<String>,
-        /// Register the passkey that the steward has created at the desk (the stewards' web interface). Take its
-        /// fingerprint from the steward, in person or by telephone: the agency's sign-in alone does not show whose
-        /// passkey it is.
+        /// Register the passkey that the steward has created at the desk (the stewards' web interface). Get the
+        /// passkey's fingerprint from the steward, in person or by telephone: the agency's sign-in alone does not show
+        /// whose passkey it is.
         #[arg(long, value_name = "FINGERPRINT", conflicts_with_all = ["key", "public", "passphrase_file", "no_passphrase"])]
         passkey: Option<String>,
     },
@@ -194,7 +194,7 @@ pub(crate) async fn add_passkey(
     let passkey = passkey.with_context(|| {
         format!(
             "{name} has created no passkey with this fingerprint at the desk; nothing was changed. Compare all eight \
-             groups of digits with {name}, who can also create another one on the desk's page Passkey"
+             groups of digits with {name}, who can also create another passkey on the desk's Passkey page"
         )
     })?;
     let mut known = context.consent.passkeys.iter();

@@ -59,7 +59,7 @@ impl Client {
 /// Tells the user which project was chosen for them.
 pub fn note_default_project(project: &ProjectStatus) {
     eprintln!(
-        "note: this belongs to your project {}; with `--project none` all users can see it",
+        "note: using your project {}; with `--project none`, all users could see what you submit",
         project.name()
     );
 }

@@ -24,7 +24,8 @@ pub(super) struct WaitingJob {
     pub(super) stored_reason: Option<Wait>,
     /// The current wait reason.
     pub(super) reason: Option<Wait>,
-    /// The manifest, while all agencies are ready and the job is not held.
+    /// The manifest, while all agencies are ready and the job is not held back until someone runs
+    /// `aggregator job resume`.
     pub(super) ready_manifest: Option<Manifest>,
     /// Estimated memory in bytes, computed on demand.
     pub(super) memory: Option<u64>,

@@ -62,8 +62,8 @@ pub struct Precision {
 }
 
 impl Fit {
-    /// Creates a fit from the leading `values`, which are the coefficients. The remaining values belong to the baseline
-    /// hazard.
+    /// Creates a fit from the leading `values`, which are the coefficients. The remaining values (in a Cox model)
+    /// belong to the baseline hazard.
     pub(super) fn new(
         design: &Design,
         values: &[f64],

@@ -1,5 +1,5 @@
-//! The operations of a job, one per module: how each is planned and how its sum updates the state. This module is
-//! independent of records and of the round protocol.
+//! The operations (kinds of round) of a job, one per module: how each is planned and how its sum updates the state.
+//! This module is independent of records and of the round protocol.
 
 mod analysis;
 mod attribution;
@@ -40,7 +40,8 @@ trait OperationKind {
 pub(crate) enum StateAccess {
     /// No access, except that an evaluation may copy the current parameters as those of the best model so far.
     Outline,
-    /// Element-wise access, in which each coordinate depends only on its own sum: see [`training::step`].
+    /// Element-wise access, in which each coordinate depends only on the same coordinate of the sum: see
+    /// [`training::step`].
     Coordinates,
     /// Arbitrary access to the whole state.
     Whole,
@@ -56,7 +57,7 @@ pub(crate) struct Round<'a> {
     pub(crate) state: &'a ModelState,
     /// The sum as fixed-point integers, of the planned length.
     pub(crate) sum: &'a [i64],
-    /// Agencies whose vectors are in the sum.
+    /// The number of agencies whose vectors are in the sum.
     pub(crate) survivors: usize,
 }
 

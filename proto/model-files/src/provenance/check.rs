@@ -1,6 +1,7 @@
 //! Checks that every file of a release matches its signature and that all files describe the same job.
 //!
-//! Only [`KEY`] is trusted. The key's owner and the truth of the lineage are not checked here.
+//! Signatures are verified with the public key in the release's own [`KEY`] file. The key's owner and the truth of the
+//! lineage are not checked here.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,8 @@ use crate::hugging_face;
 pub struct ReleaseReport {
     /// The model's lineage; `None` if it cannot be parsed.
     pub lineage: Option<Lineage>,
-    /// Whether the documents have this build's version. Other versions are not compared word for word.
+    /// Whether the documents have this build's `DOCUMENTS_VERSION`. Documents of other versions are not compared word
+    /// for word.
     pub same_documents_version: bool,
     /// The stated release time, in RFC 3339 format.
     pub released_at: Option<String>,
@@ -165,7 +167,7 @@ impl ReleaseChecker<'_> {
             let names_agencies = job.datasets.iter().any(|used| used.together.is_none());
             let problem = "names agencies, although their job does not permit that";
             self.require(!(job.hides_agencies && names_agencies), LINEAGE, problem);
-            let problem = "its terms are not those of its datasets";
+            let problem = "a job's terms of use do not follow from its datasets and earlier jobs";
             self.require(job.terms == job.inherited_terms(predecessors), LINEAGE, problem);
             for used in &job.datasets {
                 let hash = used.card.as_ref().map(|card| {

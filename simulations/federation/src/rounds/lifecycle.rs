@@ -8,7 +8,7 @@ use crate::conditions::Fault;
 #[derive(Debug)]
 pub struct Lifecycle {
     faults: Vec<ScheduledFault>,
-    /// Protocol frames that each node sent in the running round.
+    /// The number of protocol frames that each node sent in the running round.
     sent: Vec<usize>,
     round: Option<u32>,
     /// Time that the job has spent waiting for crashed agencies, counted in rounds. It counts towards their scheduled

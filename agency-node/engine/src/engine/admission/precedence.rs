@@ -1,9 +1,9 @@
 //! Makes jobs reserve privacy budget in the same order at all nodes. An older job preempts a younger one that has not
 //! started, if it needs the younger job's budget or slot.
 //!
-//! The aggregator sets the order with the rank in each offer. Without a common order, two jobs that agencies accept in
-//! opposite orders would deadlock. Preemption by the older job is the wound-wait rule (Rosenkrantz, Stearns and Lewis
-//! 1978). A false rank gains the aggregator nothing, since it can end any job anyway.
+//! The aggregator sets the order with the rank in each offer: "older" means a lower rank. Without a common order, two
+//! jobs that agencies accept in opposite orders would deadlock. Preemption by the older job is the wound-wait rule
+//! (Rosenkrantz, Stearns and Lewis 1978). A false rank gains the aggregator nothing, since it can end any job anyway.
 
 use tributary_wire::session::RefusalCode;
 
@@ -77,7 +77,7 @@ impl Engine {
     }
 
     /// Releases these jobs' reservations for an older job. The aggregator is told that this node is busy, and offers
-    /// them again later; their approvals stay valid.
+    /// the preempted jobs again later; their approvals stay valid.
     pub(super) fn preempt_jobs(
         &mut self,
         now: &Now,

@@ -35,7 +35,7 @@ pub(crate) trait UnitGradients {
     fn add(&mut self, weights: &[Option<f64>], sum: &mut [f64]);
 }
 
-/// Merges the gradient forms of one parameter. There must be at least one.
+/// Merges the factored gradients from all uses of one parameter. `forms` must not be empty.
 pub(crate) fn merge(forms: Vec<GradientForm>) -> Result<Box<dyn UnitGradients>, PerSampleError> {
     let (mut lefts, mut rights) = (Vec::new(), Vec::new());
     let (mut indices, mut values) = (Vec::new(), Vec::new());

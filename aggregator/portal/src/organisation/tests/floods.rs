@@ -1,4 +1,4 @@
-//! Tests that repeated requests do not flood the service log, the audit log or the provider.
+//! Tests that repeated requests do not flood the service log, the audit log or the identity provider.
 
 use std::sync::Arc;
 

@@ -178,8 +178,8 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
         });
     }
     if noise > 0.0 {
-        // Noise can make a survival curve rise. Isotonic regression keeps the estimate within its band, and moves
-        // neither the estimate nor the band's limits away from the true curve.
+        // Noise can make a survival curve rise. Isotonic regression keeps the estimate within its band, and does not
+        // increase the largest distance of the estimate, or of either band limit, from the true curve.
         [hazards, lows, highs] = [hazards, lows, highs].map(|values| non_decreasing(&values));
     }
     let survival = |hazard: f64| (-hazard.max(0.0)).exp();

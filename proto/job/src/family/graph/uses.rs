@@ -94,7 +94,7 @@ impl Step {
 }
 
 impl Graph {
-    /// Whether the network uses bicubic resizing, which needs a newer manifest version.
+    /// Whether the network uses bicubic resizing, which older manifest versions do not support.
     pub(crate) fn uses_bicubic_resize(&self) -> bool {
         let is_bicubic =
             |step: &Step| matches!(step, Step::Resize(step) if step.f == Interpolation::Cubic);

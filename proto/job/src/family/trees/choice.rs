@@ -1,4 +1,5 @@
-//! The noiseless step of method `random`: keeps the candidate trees with the highest gain, with Newton leaf values.
+//! The boosting step of the tree method `random` in a job without noise: keeps the candidate trees with the highest
+//! gain, with Newton leaf values.
 //!
 //! Only `+ - * /` on f64 are used, in a fixed order, so all parties compute bit-identical results.
 
@@ -15,7 +16,8 @@ const MAX_LEAF_VALUE: f64 = 2.0;
 
 impl ForestGrower {
     /// Returns the indices of the candidates with the highest gain and their Newton leaf values. The sum is
-    /// `[tree][leaf][gradients, second derivatives]`. For small tables the deepest levels are merged.
+    /// `[tree][leaf][gradients, second derivatives]`. If the trees are deeper than the depth in `SETTINGS_BY_SIZE`, all
+    /// leaves below one node at that depth share the same values.
     pub(super) fn select_best_trees(
         &self,
         sums: &[f64],
