@@ -29,12 +29,11 @@ const MAX_CACHED_CURVES: usize = 1024;
 
 /// Curve of one release with Poisson sampling rate `q` in (0, 1] and the given noise multiplier `z`.
 ///
-/// Mironov, Talwar, Zhang, "Renyi differential privacy of the sampled Gaussian mechanism" (2019),
-/// section 3.3, integer orders a:
-/// `R(a) = 1/(a-1) * ln sum_i C(a,i) (1-q)^(a-i) q^i exp(i(i-1)/(2 z^2))`; for q = 1 it is
-/// `a / (2 z^2)`. The same numbers hold for discrete Gaussian noise with integer shifts.
-/// The sum is taken as `1 + X`, where X collects the terms with `exp(..) - 1`, all positive, so
-/// that small divergences keep their relative accuracy. Rounded upwards.
+/// Mironov, Talwar, Zhang, "Renyi differential privacy of the sampled Gaussian mechanism" (2019), section 3.3, integer
+/// orders a: `R(a) = 1/(a-1) * ln sum_i C(a,i) (1-q)^(a-i) q^i exp(i(i-1)/(2 z^2))`; for q = 1 it is `a / (2 z^2)`. The
+/// same numbers hold for discrete Gaussian noise with integer shifts. The sum is taken as `1 + X`, where X is the same
+/// sum with `exp(..) - 1` in place of `exp(..)`. No term of X is negative, so small divergences keep their relative
+/// accuracy. Rounded upwards.
 ///
 /// # Errors
 /// If `q` is outside (0, 1] or the noise multiplier outside [0.01, 1e9].

@@ -1,13 +1,13 @@
 //! Samples a fixed linear combination of independent draws from one inverse-CDF table.
 //!
-//! Callers are responsible for showing which distribution the combination has.
+//! Callers are responsible for proving that the combination has the distribution that they need.
 
 use rand_core::{CryptoRng, RngCore};
 use zeroize::Zeroizing;
 
 use super::table::Table;
 
-/// Number of words drawn from the generator at a time. The block is zeroed after use.
+/// Number of 32-bit words drawn from the generator at a time. The block is zeroed after use.
 const BLOCK_WORDS: usize = 512;
 
 /// `sum_j factor_j x_j` with independent x_j from one table.

@@ -1,4 +1,5 @@
-//! Verification of evidence by a third party that has only the roster. An honest party's messages never convict it.
+//! Verification of evidence by a third party that has only the roster. An honest party is never convicted by its own
+//! messages.
 //!
 //! A *dealer* sends secret shares of its seeds in a commit, and the aggregator forwards them to each *holder* in a
 //! *relay*. A `Tap` records the messages of a round.
@@ -97,7 +98,7 @@ fn conflicting_aggregator_messages_prove_equivocation() {
     assert_inconclusive(&cluster, &equivocation(first, by_a_node), expected_text);
 }
 
-/// Two relays contradict each other if they differ and are for the same node, or if they list different sets of
+/// Two relays contradict each other if they are for the same node but differ, or if they list different sets of
 /// committed nodes.
 #[test]
 fn conflicting_relays_prove_equivocation() {

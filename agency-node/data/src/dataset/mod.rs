@@ -41,7 +41,7 @@ pub struct Dataset {
     labels: Codes,
     /// The follow-up time of each record. Empty unless the label is a time to an event.
     durations: ChunkedRows<f32>,
-    /// `numeric_count` scaled cells per record, NaN where missing.
+    /// `numeric_count` cells per record, scaled by their columns' public bounds; NaN where missing.
     numerics: ChunkedRows<f32>,
     /// `category_count` indices per record.
     categories: Codes,
@@ -61,7 +61,7 @@ pub struct Dataset {
     has_labels: bool,
     is_language_model: bool,
     has_durations: bool,
-    /// The range of a numeric or count label, which is stored in the last standardised cells of each record.
+    /// The range of a numeric or count label. The label's value is stored at the end of the record's row in `numerics`.
     label_range: Option<LabelRange>,
     max_records: u64,
 }
@@ -149,7 +149,7 @@ impl Dataset {
         self.persons.as_ref()
     }
 
-    /// Returns the windows of each text, limited to the first
+    /// Returns the token windows of each text, limited to the first
     /// [`MAX_RECORDS_PER_PERSON`](tributary_job::spec::MAX_RECORDS_PER_PERSON). Returns `None` unless the job trains a
     /// language model without a person column.
     pub fn texts(&self) -> Option<&Persons> {

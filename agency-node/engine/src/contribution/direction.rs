@@ -23,8 +23,8 @@ impl Contribution for Direction {
                 let group_sums::PredictedRecord { groups, label, inputs, probability, is_kept } =
                     *record;
                 if is_kept {
-                    // `add_to_hessian` adds the record to the Hessian, and `add_to_gradient` adds it to the gap's gradient.
-                    // Despite their names, both apply to training and held-out records.
+                    // The Hessian omits the records that the job's fairness repair would drop from a training sample.
+                    // The gap's gradient does not omit them.
                     direction.add_to_hessian(label, inputs, probability, out);
                 }
                 direction.add_to_gradient(groups, label, inputs, probability, out);

@@ -163,7 +163,7 @@ impl Approval {
 
 impl Automatic {
     /// Returns whether a job with these releases and rounds is approved automatically. `epsilon` is its planned
-    /// epsilon, or `None` in mode `none`, which is covered only if `modes` lists it.
+    /// epsilon, or `None` in privacy mode `none`. Such a job is covered only if `modes` lists `none`.
     pub fn covers(
         &self,
         spec: &JobSpec,
@@ -172,8 +172,8 @@ impl Automatic {
     ) -> bool {
         let allowed = |kind: &Operation| match &self.operations {
             Some(operations) => operations.contains(kind),
-            // Queries and fairness rounds must be listed explicitly, because the policy may have been written before
-            // they existed.
+            // Queries and fairness rounds must be listed in `operations`, because the policy may have been written
+            // before Tributary supported them.
             None => !kind.is_query() && !kind.compares_groups(),
         };
         releases.iter().all(allowed)

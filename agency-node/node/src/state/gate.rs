@@ -1,8 +1,8 @@
 //! The write buffer between the engine and the network, and the last check before a masked vector is sent.
 //!
 //! The engine emits an attempt's privacy budget charge before its upload, and the session loop processes outputs in
-//! order. This gate relies on neither: it passes an upload only if that attempt's charge is already durable. It does no
-//! budget accounting.
+//! order. This gate relies on neither ordering: it passes an upload only if that attempt's charge is already durable.
+//! It does no budget accounting.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::state::halt::{Marks, ReportedHead};
 use crate::state::storage::{Durable, StorageError, Write};
 
 /// Maximum number of deferred writes. One round defers the ledger entry that marks its upload as sent, a checkpoint,
-/// its state and an audit event. The limit keeps an aggregator from exhausting memory.
+/// its state and an audit event. The limit keeps an aggregator from exhausting the node's memory.
 const MAX_DEFERRED_WRITES: usize = 4;
 
 /// Tracks which writes are durable. After a storage error, both the gate and the engine must be rebuilt from durable
@@ -27,8 +27,8 @@ pub struct Gate {
     unwritten: Vec<QueuedWrite>,
     /// The context hashes, in hex, that identify the attempts whose charge is durable.
     charged: BTreeSet<String>,
-    /// The budget ledger head that is reported to the aggregator before each upload. It lets a copy of this node's
-    /// state detect later that it lacks the charge.
+    /// The budget ledger head that is reported to the aggregator before each upload. If the node is later started from
+    /// an older copy of its state, the reported head shows that the copy lacks the upload's charge.
     pub reported_head: ReportedHead,
 }
 

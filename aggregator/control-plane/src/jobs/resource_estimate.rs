@@ -6,7 +6,7 @@ use std::num::NonZeroUsize;
 use tributary_job::Plan;
 use tributary_job::spec::TrainingSpec;
 
-/// The size in bytes above which the submitter gets a note.
+/// The estimated memory or disk use, in bytes, above which the submitter gets a note.
 const NOTE_THRESHOLD_BYTES: u64 = 1 << 30;
 
 /// Peak resource use, in bytes.
@@ -14,7 +14,8 @@ const NOTE_THRESHOLD_BYTES: u64 = 1 << 30;
 pub struct ResourceEstimate {
     /// Peak memory.
     pub memory: u64,
-    /// Disk for the newest state and the sums of all rounds, plus the database's write-ahead log and the scratch files.
+    /// Disk for the newest model state and the sums of all rounds, plus the database's write-ahead log and the scratch
+    /// files.
     pub disk: u64,
 }
 

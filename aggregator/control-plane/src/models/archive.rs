@@ -27,7 +27,7 @@ use crate::view::View;
 /// The file with the job's status and specification, for people who look through an archive.
 const DESCRIPTION_FILE: &str = "job.json";
 
-/// The folder with the last certified state of a job whose evidence cannot rebuild it.
+/// The folder that holds a job's last certified model state if that state cannot be rebuilt from the evidence.
 const LAST_STATE_FOLDER: &str = "last-state";
 
 /// A job that was archived.
@@ -44,7 +44,7 @@ pub struct ArchivedJob {
 ///
 /// # Errors
 /// The job is unfinished, already archived or needed by another job; its evidence cannot be written or fails
-/// verification; or it would overwrite more complete evidence. The job's data then stays in the store.
+/// verification; or `out` already holds more complete evidence of the job. The job's data then stays in the store.
 pub async fn archive(
     store: &Store,
     job: &StoredJob,
@@ -116,7 +116,8 @@ pub fn check_archivable(job: &StoredJob) -> anyhow::Result<()> {
 /// Brings an archived job back from its evidence, which is in `from` or else where it was written.
 ///
 /// # Errors
-/// If the job is not archived, or the evidence does not verify or is not what was archived. Then it stays archived.
+/// If the job is not archived, or the evidence does not verify or is not what was archived. An archived job then stays
+/// archived.
 pub async fn unarchive(
     store: &Store,
     job: &StoredJob,
@@ -177,7 +178,7 @@ async fn check_archived_job_log(
     ensure!(
         job_log.as_bytes().starts_with(&archived_log),
         "{} has entries that the aggregator's job log lacks, as after the restore of an older backup: keep that \
-         folder, and name another archive with --out",
+         folder, and choose a different folder with --out",
         path.display()
     );
     Ok(())
@@ -206,7 +207,7 @@ async fn place_evidence(
         ensure!(
             split_defect(replay(RunDir::new(folder)).await)?.is_err(),
             "{} has complete evidence of the job, which incomplete evidence must not replace: keep that folder, and \
-             name another archive with --out",
+             choose a different folder with --out",
             folder.display()
         );
         save_last_state(store, job, &staged.join(LAST_STATE_FOLDER)).await?;
@@ -266,7 +267,8 @@ async fn write_evidence(
     FileReceiver::new(files.stream()).save_evidence(folder).await
 }
 
-/// Replays the written evidence, and checks that it rebuilds the stored model unless that is lost.
+/// Replays the written evidence, and checks that it rebuilds the stored model. The comparison is skipped if the stored
+/// model is lost.
 async fn verify(store: &Store, job: &StoredJob, folder: &Path) -> anyhow::Result<Replay> {
     let replay = replay(RunDir::new(folder)).await?;
     match store.state(&job.id).await {

@@ -68,7 +68,7 @@ impl Overview {
         let [running_jobs, waiting_jobs, done, failed] =
             ["running", "waiting", "done", "failed"].map(|state| jobs_matching(state, &by));
         let mut ended = [done, failed].concat();
-        // Exclude the jobs of an earlier user with the same name.
+        // The filter matches by name, so exclude the jobs of a different person who had the visitor's name earlier.
         ended.retain(|job| is_selected(&job.submitter));
         ended.sort_by_key(|job| Reverse(job.submitted_at));
         let shown = [&running_jobs, &waiting_jobs, &ended]

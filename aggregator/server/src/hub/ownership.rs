@@ -1,5 +1,6 @@
 //! Job ownership in a cluster of aggregator processes that share a database. The hub claims the jobs assigned to this
-//! process, hands the other jobs over, and disconnects their agencies.
+//! process, gives up the jobs assigned to other processes, and disconnects the agencies that those processes are to
+//! serve.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -177,8 +178,8 @@ impl Hub {
                 Err(error) if error.failure_cause().is_temporary() => return Err(error),
                 job => job.ok().flatten().map(StoredJob::new),
             };
-            // An unreadable job gets an empty roster. The process that claims the job fails it or suspends it for a
-            // later retry.
+            // An unreadable job gets an empty roster. The process that claims the job marks it as failed, or suspends
+            // it for a later retry.
             let spec = job.as_ref().and_then(|job| job.spec().ok());
             let roster = spec.map(|spec| (spec.agencies.clone(), spec.is_query()));
             cluster_jobs.rosters.insert(id.clone(), roster.unwrap_or_default());

@@ -22,7 +22,7 @@ pub(super) struct RightSide {
 
 struct Expansion<'a> {
     schema: &'a Schema,
-    /// The columns that `.` leaves out.
+    /// The columns that a `.` in the formula ("all other columns") does not expand to.
     reserved_columns: &'a [String],
     inputs: Vec<Input>,
     /// The inputs that the formula lists directly as main effects, for detecting duplicates.
@@ -204,7 +204,8 @@ impl Expansion<'_> {
         }
     }
 
-    /// Returns the index of an input. A bare column name takes the levels that the formula gave that category elsewhere.
+    /// Returns the input's index in `inputs`, adding the input if it is new. If the formula sets a categorical column's
+    /// levels in one place, they also apply wherever the column appears by its name alone.
     fn register_input(&mut self, expression: &Expression) -> Result<usize> {
         let input = inputs::resolve_input(expression, self.schema)?;
         let is_same_column = |known: &Input| {
@@ -231,8 +232,9 @@ impl Expansion<'_> {
     }
 }
 
-/// Codes categories by treatment contrasts. A category keeps its reference level only in an effect whose margin, the
-/// effect without that category, is not in the model (Chambers and Hastie, Statistical Models in S, section 2.4.1).
+/// Codes categorical inputs by treatment contrasts. An input's reference level gets an indicator only in an effect
+/// whose margin, the effect without that input, is not in the model (Chambers and Hastie, Statistical Models in S,
+/// section 2.4.1).
 fn encode_contrasts(
     effects: &[Effect],
     inputs: &[Input],
@@ -241,8 +243,8 @@ fn encode_contrasts(
     let mut terms = Vec::new();
     for (position, effect) in effects.iter().enumerate() {
         let mut products = vec![Vec::new()];
-        // Whether the effect's columns add up to 1 in every row. If the model already has a constant, the first of them
-        // is redundant and is dropped.
+        // Whether the effect's columns add up to 1 in every row. If the model already has a constant, the first of
+        // these columns is redundant and is dropped.
         let mut spans_constant = true;
         for &input in effect {
             let margin: Effect = effect.iter().copied().filter(|other| *other != input).collect();

@@ -17,8 +17,8 @@ use super::syslog::Syslog;
 use super::web_hook::WebHook;
 use crate::detached;
 
-/// Suffix of the cursor name of a target that receives the whole audit log. It is stored and read back: never reword
-/// it.
+/// Suffix of the cursor name of a target that receives the whole audit log. A cursor is the position in the log up to
+/// which events were delivered. Cursors are stored by name, so never reword the suffix.
 pub(super) const WHOLE_LOG_SUFFIX: &str = " (whole record)";
 
 /// Maximum length of a failure message in characters, since it may come from a server.
@@ -64,7 +64,7 @@ impl Target {
             if targets.iter().any(|other| other.name == target.name) {
                 let name = &target.name;
                 return Err(with_target_number(format!(
-                    "another target is called {name}: give it a `name`"
+                    "another target is called {name}: give one of the two a different `name`"
                 )));
             }
             targets.push(target);
@@ -84,7 +84,7 @@ impl Target {
             return Err("give the target a `name` without quotation marks and backslashes".into());
         }
         let kinds = match (&config.only, config.whole_record, &transport) {
-            (Some(_), true, _) => return Err("set either `only` or `whole_record`".into()),
+            (Some(_), true, _) => return Err("set either `only` or `whole_record`, not both".into()),
             (None, true, Transport::Mail(_)) => {
                 return Err("the whole audit log cannot be sent by mail".into());
             }

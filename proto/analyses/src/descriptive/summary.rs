@@ -22,7 +22,7 @@ pub const CELLS_PER_NUMBER: usize = 5;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Summary {
-    /// The columns whose combinations are compared.
+    /// The grouping columns. Each combination of their values is one group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Factor>,
     /// The columns to summarise.
@@ -36,11 +36,13 @@ pub struct Summary {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Characteristic {
-    /// Five cells. A value, clamped and mapped to `x` in [-1, 1], adds `x` to the first and `2x² - 1` to the second, which
-    /// has half the noise of `x²` at the same norm. A missing value adds `√2` to the third.
+    /// Five cells. A value, clamped and mapped to `x` in [-1, 1], adds `x` to the first and `2x² - 1` to the second.
+    /// The sum of `x²` derived from that cell has half the noise that a cell of `x²` would have, at the same
+    /// sensitivity. A missing value adds `√2` to the third.
     ///
     /// A value also adds `3x(1 - x²)` and `(1 - x²)(1 - 4x²)` to the last two, which give skewness and kurtosis. They
-    /// need no extra noise: with `t = x²`, the squared norm is `2 - t(1 - t)(16t² - 15t + 4)`, which is at most 2.
+    /// need no extra noise: with `t = x²`, the squared L2 norm of a value's contribution to all five cells is
+    /// `2 - t(1 - t)(16t² - 15t + 4)`, which is at most 2.
     Number {
         /// The column's name.
         column: String,

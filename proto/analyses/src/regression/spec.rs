@@ -1,5 +1,5 @@
-//! The signed specification of a regression model: response, inputs and terms. Display labels are derived from the
-//! computation itself.
+//! The signed specification of a regression model: response, inputs and terms. It stores no display labels: they are
+//! generated from the column names and transformations.
 
 use serde::{Deserialize, Serialize};
 
@@ -161,7 +161,8 @@ impl Response {
         }
     }
 
-    /// Returns the outcome or event, and the exposure or time.
+    /// Returns `(event, time)` for a Cox model, `(outcome, exposure)` for a Poisson model, and otherwise
+    /// `(outcome, None)`.
     pub(super) fn quantities(&self) -> (&Quantity, Option<&Quantity>) {
         match self {
             Self::Linear { outcome } | Self::Logistic { outcome } => (outcome, None),

@@ -1,5 +1,5 @@
 //! An index of column names for matching against the columns that a job reads. Lookups must be fast: a study may name
-//! thousands of columns, and nodes repeat the check before every round.
+//! thousands of columns, and nodes repeat the matching before every round.
 
 use std::collections::{BTreeMap, BTreeSet};
 

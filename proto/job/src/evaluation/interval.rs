@@ -1,7 +1,7 @@
 //! Evaluation metrics with confidence intervals that cover sampling error and noise.
 //!
-//! The held-out records are treated as a sample of the target population. These values are only reported; no round
-//! depends on them.
+//! The held-out records are treated as a sample of the target population. The metrics and intervals are only reported,
+//! and are not an input to any later round.
 
 use serde::{Deserialize, Serialize};
 
@@ -32,9 +32,9 @@ pub struct SumProperties {
     pub bins: Bins,
     /// Standard deviation of the noise in each value, in records.
     pub sigma: f64,
-    /// Maximum weight of one privacy unit, in records: 1 unless persons have several. A unit's records are not
-    /// independent, so all sampling variances are multiplied by this weight, which is the worst case (the design effect
-    /// of Kish 1965, section 5.4, with full correlation within units).
+    /// Maximum weight of one privacy unit, in records: 1 unless the unit is a person with several records. A unit's
+    /// records are not independent, so all sampling variances are multiplied by this weight, which is the worst case
+    /// (the design effect of Kish 1965, section 5.4, with full correlation within units).
     pub weight: f64,
 }
 
@@ -42,18 +42,19 @@ pub struct SumProperties {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EvaluationMetrics {
-    /// Noisy count of held-out records. For a language model, the token count in windows; each window is treated as one
-    /// observation.
+    /// Noisy count of held-out records. For a language model, the number of tokens divided by the length of a context
+    /// window; each window is treated as one observation.
     pub records: f64,
-    /// Accuracy. The sampling variance is `p (1 - p) / n`, with two pseudo-records added to each side (Agresti and
-    /// Coull 1998). Absent for numeric targets.
+    /// Accuracy. The sampling variance is `p (1 - p) / n`, where n is `records` and
+    /// `p = (correct predictions + 2) / (n + 4)` (Agresti and Coull 1998). Absent for numeric targets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accuracy: Option<Interval>,
     /// Mean cross-entropy in nats, capped at [`LOSS_CAP`] per record. The interval is wide, because the variance for a
     /// mean L is only known to be at most `L (cap - L)` (Bhatia and Davis 2000).
     ///
     /// For a network with numeric targets this is the mean squared error, with the same cap. For a numeric label it is
-    /// half the squared error in label variances; for a count, half the deviance, scaled down for overdispersion.
+    /// the mean of `squared error / (2 variance)`, and for a count the mean of
+    /// `deviance / (2 max(1, variance / mean))`, with the label's variance and mean.
     pub log_loss: Interval,
     /// A binary model's AUC. The interval covers the sampling variance (Hanley and McNeil 1982) and the binning error.
     pub auc: Option<Interval>,
@@ -124,8 +125,8 @@ fn auc_variance(counts: &Counts<'_>, auc: f64) -> f64 {
 }
 
 /// Returns the z-score of 95 % intervals that hold simultaneously for `readings` estimates, and so remain valid after
-/// selecting the best: each is computed at 1 - 0.05 / readings (Bonferroni; Dunn 1961, "Multiple comparisons among
-/// means"). For more than one estimate, the quantile is bounded from above by the solution z of
+/// selecting the best: each has the confidence level 1 - 0.05 / readings (Bonferroni; Dunn 1961, "Multiple comparisons
+/// among means"). For more than one estimate, the quantile is bounded from above by the solution z of
 /// `phi(z) / z = 0.025 / readings` (Mills' ratio, Gordon 1941).
 #[must_use]
 pub fn z_score(readings: u32) -> f64 {

@@ -130,8 +130,8 @@ impl Job {
     #[must_use]
     pub fn spare_attempts(&self) -> u32 {
         if self.spec().analysis().is_some() {
-            // An analysis gets no spare attempts. Reserving budget for them would leave less for its rounds and widen
-            // every confidence interval, and its rounds take only seconds.
+            // An analysis gets no spare attempts. Reserving budget for them would leave less for the planned rounds and
+            // widen every confidence interval. Besides, the rounds of an analysis take only seconds.
             0
         } else if self.spec().is_query() {
             // Agencies have reserved budget for every attempt of a query's single round.
@@ -170,7 +170,7 @@ impl Job {
         Ok(operation.operation.apply(&Round { plan, spec, operation, state, sum, survivors }))
     }
 
-    /// Returns the plan of the next round, after checking that its sum has this length.
+    /// Returns the plan of the next round, after checking that `length` is that round's planned vector length.
     fn next_operation(
         &self,
         state: &ModelState,

@@ -26,7 +26,7 @@ const MAX_VALUES_IN_PLACE: usize = 32;
 pub(super) struct Context<'a> {
     pub(super) columns: &'a [Column],
     pub(super) categories: &'a Categories,
-    /// The share of records in each bin of each column.
+    /// The fraction of records in each bin, indexed as `[column][bin]`.
     pub(super) shares: &'a [Vec<f64>],
     pub(super) outputs: usize,
 }
@@ -168,7 +168,8 @@ impl Level {
     }
 }
 
-/// The shares of the records that go left and right, of those in the bins for which `reaches` holds.
+/// Sums `shares` over the bins that go left and over those that go right, skipping bins for which `reaches` is false.
+/// The two sums are not renormalised.
 fn branch_shares(split: &Split, shares: &[f64], reaches: impl Fn(usize) -> bool) -> [f64; 2] {
     let mut sides = [0.0; 2];
     for (bin, (share, right)) in shares.iter().zip(&split.right).enumerate() {
@@ -229,7 +230,8 @@ impl Builder<'_> {
         }
     }
 
-    /// Whether two subtrees with these levels have the same leaves.
+    /// Whether two subtrees, both split by `levels`, have the same leaf values. `first` and `second` are the subtrees'
+    /// lowest leaf indices.
     fn are_equal(&self, first: usize, second: usize, levels: &[&Level]) -> bool {
         let values = |leaf: usize| self.leaves.chunks_exact(self.context.outputs).nth(leaf);
         match levels.split_first() {

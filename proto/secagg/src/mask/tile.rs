@@ -9,7 +9,7 @@ use super::stream::Stream;
 use super::{Kernel, Lane, MaskKey, Sign, kernel};
 
 /// Tile size in bytes. All masks are applied to one tile before the next. A tile fits any L2 cache, with room for the
-/// round keys.
+/// AES round keys.
 const TILE_BYTES: usize = 64 * 1024;
 
 /// Lanes (vector elements) per unit of parallel work when the caller specifies no block size.
@@ -95,8 +95,8 @@ fn run<L: Lane, R: Send>(
     results.into_iter().map(|(_, result)| result).collect()
 }
 
-/// Applies all streams, tile by tile. Tiles end at multiples of their size in the
-/// stream, so that only the ends of a range are unaligned.
+/// Applies all streams, tile by tile. Tile boundaries lie at stream positions that are multiples of the tile size, so
+/// only the first and the last tile of `lanes` can be partial.
 fn apply_tiled<L: Lane>(streams: &[(Stream, Sign)], first: u128, lanes: &mut [L]) {
     let tile = TILE_BYTES / L::BYTES;
     let (mut first, mut rest) = (first, lanes);

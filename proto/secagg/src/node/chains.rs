@@ -1,5 +1,5 @@
-//! The key chains of an epoch at a node: one forward ratchet per peer, their
-//! storage, and the rule that a step is used once.
+//! The key chains of an epoch at a node: one forward ratchet per peer, their storage, and the rule that a ratchet step
+//! is used only once. An epoch is the series of rounds that use the keys from one key agreement.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,5 @@
-//! A deterministic in-memory network for the tests: a cluster of nodes with an epoch, and rounds in which every message
-//! is encoded, may be tampered with in transit, and nodes may crash at any point.
+//! A deterministic in-memory network for the tests: a cluster of nodes that have completed key agreement (epoch setup),
+//! and rounds in which every message is encoded, may be tampered with in transit, and nodes may crash at any point.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 #![allow(dead_code, reason = "every test program uses another part of it")]
 
@@ -254,7 +254,7 @@ type NodeHook<'a> = Box<dyn FnMut(NodeIndex, NodeMessage) -> Vec<NodeMessage> + 
 pub struct Script<'a> {
     /// Each listed node crashes instead of sending its first message of the given kind.
     pub dies_before: BTreeMap<NodeIndex, Kind>,
-    /// Dropouts are not reported, so the phase runs into its deadline.
+    /// If set, the aggregator is not told of the crashes in `dies_before`, and waits until the phase's deadline.
     pub silently: bool,
     /// A hook that replaces the aggregator's message to a node.
     pub server: Option<ServerHook<'a>>,

@@ -120,8 +120,9 @@ fn early_end_refunds_the_unused_releases() {
     assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), ledger.status("d"));
 }
 
-/// Many small jobs, which cost more under Gaussian accounting, continue under Renyi accounting. A job that fits under
-/// only one method is still charged under both, and so exhausts the budget of the other method.
+/// Small jobs exhaust the budget sooner under Gaussian accounting than under Renyi accounting, which then admits
+/// further jobs. A job that fits under only one method is still charged under both, and so exhausts the budget of the
+/// other method.
 #[test]
 fn jobs_fit_while_either_accounting_method_has_budget() {
     let identity = identity();
@@ -189,7 +190,7 @@ fn non_noise_delta_terms_accumulate_and_stay_within_the_limit() {
     let (mut ledger, _) = new_ledger(&identity, 4.0);
     let limit = ledger.account("d").unwrap().limit;
     // The failure probability (beta) and the statistical distance are deliberately large: each job uses a tenth of the
-    // delta that is reserved for them.
+    // delta that is reserved for these two terms.
     let reserved_delta = limit.delta * limit.kept;
     let factor = 1.0 + limit.epsilon.exp();
     for (name, delta) in [

@@ -86,7 +86,8 @@ struct ClientData {
 
 impl Passkey {
     /// Checks a passkey that a browser has just created for `challenge`. No attestation is requested, so this proves
-    /// only that the passkey is usable. The node's operator identifies its owner by the fingerprint.
+    /// only that the passkey is usable. The node's operator establishes who owns the passkey when the steward reports
+    /// the passkey's `fingerprint`.
     ///
     /// # Errors
     /// Returns the first check that fails.

@@ -1,8 +1,8 @@
 //! Batched losses of several texts, without gradients.
 //!
 //! For a short text, loading the base model's weights dominates the time, and batching shares that cost. Logits are
-//! computed in vocabulary chunks that fit the CPU cache. Do not use this on an agency's records: rounding errors depend
-//! on the other texts in the batch.
+//! computed in vocabulary chunks that fit the CPU cache. Do not use this module on an agency's records: through
+//! rounding errors, one text's loss depends on the other texts in the batch.
 
 use tch::{Kind, Tensor};
 use tributary_training::TokenLosses;
@@ -21,7 +21,8 @@ const VOCABULARY_CHUNK: i64 = if cfg!(test) { 8 } else { 2048 };
 const ROW_MULTIPLE: usize = 16;
 
 impl PretrainedDecoder {
-    /// Returns the losses of each row of tokens `[B, T]` with targets `[B, T]`. Negative targets are ignored.
+    /// Returns the losses of each text. `tokens` and `targets` have the shape `[B, T]`, for B texts of T positions.
+    /// Negative targets are ignored.
     ///
     /// # Errors
     /// As [`hidden_states`](Self::hidden_states).

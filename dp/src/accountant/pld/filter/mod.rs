@@ -7,9 +7,10 @@
 //! more rarely, an infinite loss. Rates add up, so composing two reference mechanisms gives the one for the sum:
 //! `F_a * F_b = F_(a+b)`, where `(J * V)(e)` is the mean of `V(e - L)` over the loss L of J (and 1 where L is
 //! infinite). If, for every output of J, the subsequent mechanism is bounded by V, then their composition is bounded by
-//! `J * V`. The argument uses nothing else. For Gaussian noise alone it is the filter of Smith and Thakurta, "Fully
-//! adaptive composition for Gaussian differential privacy" (2022). The jumps and infinite losses cover the tails of
-//! jobs with few rounds at small sampling rates, which Gaussian noise alone would cover only at a much larger `mu^2`.
+//! `J * V`. The proof below uses only these two composition rules. For Gaussian noise alone, the result is the filter
+//! of Smith and Thakurta, "Fully adaptive composition for Gaussian differential privacy" (2022). The jumps and infinite
+//! losses cover the tails of jobs with few rounds at small sampling rates, which Gaussian noise alone would cover only
+//! at a much larger `mu^2`.
 //!
 //! **Invariant.** An account with remaining budget b and no open job guarantees `F_b`. Every permitted action must
 //! preserve this guarantee, so it holds from the first job to the last: all releases together are (epsilon,
@@ -19,27 +20,29 @@
 //! c per step (`Price::each`). With m steps remaining, it may stop and be refunded `m c`, or take one more step J:
 //! `W_m = max(F_(m c), J * W_(m-1))`, where `W_0` is the curve of releasing nothing. If `W_M <= F_(f + M c)`, the job
 //! may start by reserving that amount, pay f with its first step and c with every step, and stop at any time. Meanwhile
-//! the account guarantees `W_m * F_b`, with the product of all W if several jobs run. A step may comprise several
-//! releases. A job that stops within a step has paid for the whole step and released less.
+//! the account guarantees `W_m * F_b`, with the composition (`*`) of all jobs' W in place of `W_m` if several jobs run.
+//! A step may comprise several releases. A job that stops within a step has paid for the whole step but made only some
+//! of the step's releases.
 //!
 //! **The amount paid is itself a bound**, since f is chosen so that `W_m <= F_(f + m c)` holds for every m: a job
 //! limited to m steps from the start would have fitted into an account of the amount that it paid. Amounts may
-//! therefore be converted to an epsilon, compared with a lower limit, and added to those of another ledger.
+//! therefore be converted to an epsilon, compared with a limit that is smaller than the account's, and added to those
+//! of another ledger.
 //!
-//! **Accounts with different limits** have different rates, so their amounts are in different currencies. One currency
-//! bounds another without conversion if it includes at least as many infinite losses, and jumps that are at least as
-//! large and add at least as much to the curve of releasing nothing. Each small increment then dominates, and so does
-//! the total.
+//! **Accounts with different limits** have different rates of jumps and infinite losses, so their amounts are in
+//! different currencies. One currency bounds another without conversion if it includes at least as many infinite
+//! losses, and jumps that are at least as large and add at least as much to the curve of releasing nothing. The first
+//! currency's F then dominates the second's for each small increment of s, and so for the total.
 //!
 //! **The noise for a target epsilon is derived from prices** (`budget/target.rs`), and all parties of a job must agree
 //! on it. Changing the price of a release therefore requires a new manifest version.
 //!
-//! The inequalities hold for every epsilon and against the neighbours with and without the unit. Both directions are
-//! computed for epsilon from 0 upwards: F is the same against either neighbour, and `H(-e) = 1 - exp(-e) (1 - H'(e))`,
-//! where H and H' are the hockey-stick divergences of the two directions, gives the values for negative epsilon. A
-//! release on a Poisson sample is dominated by a scalar release at the sensitivity, even if it was chosen adaptively
-//! (Zhu, Dong, Wang, "Optimal accounting of differential privacy via characteristic function", 2022, theorems 10 and
-//! 11).
+//! The inequalities hold for every epsilon and for both neighbouring datasets: with one privacy unit added, and with
+//! one removed. Both directions are computed for epsilon from 0 upwards: F is the same against either neighbour, and
+//! `H(-e) = 1 - exp(-e) (1 - H'(e))`, where H and H' are the hockey-stick divergences of the two directions, gives the
+//! values for negative epsilon. A release on a Poisson sample is dominated by the release of one number that a unit
+//! shifts by the full sensitivity, even if the original release was chosen adaptively (Zhu, Dong, Wang, "Optimal
+//! accounting of differential privacy via characteristic function", 2022, theorems 10 and 11).
 
 mod convolution;
 mod normal;
@@ -74,13 +77,14 @@ const MAX_PRICED_NOISE: f64 = 1e3;
 /// A price that is computed once. Concurrent callers wait for the result.
 type CachedPrice = Arc<OnceLock<Price>>;
 
-/// Cached prices. A job's prices are needed several times per offer, and by all agencies of a simulation at once.
+/// Cached prices. A job's prices are needed several times whenever the job is offered to a node, and by all agencies of
+/// a simulation at once.
 static PRICE_CACHE: Mutex<BTreeMap<[u64; 7], CachedPrice>> = Mutex::new(BTreeMap::new());
 
 /// Maximum number of cached prices.
 const MAX_CACHED_PRICES: usize = 4096;
 
-/// An account's terms in Gaussian differential privacy.
+/// An account's limit and currency (see the module documentation) in Gaussian differential privacy.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GaussianLimit {
@@ -152,8 +156,8 @@ impl GaussianLimit {
         covers_jumps && self.failure >= other.failure
     }
 
-    /// Returns terms in which both accounts' amounts are valid bounds without conversion, with the lower of the two
-    /// limits.
+    /// Returns a currency in which both accounts' amounts are valid bounds without conversion, with the lower of the
+    /// two limits.
     #[must_use]
     pub fn covering(&self, other: &Self) -> Self {
         let decay = self.decay.min(other.decay);

@@ -1,4 +1,5 @@
-//! Chooses a job's manifest version from its features, its agencies' software and the size of their counts.
+//! Chooses a job's manifest version from its features, its agencies' software and the agencies' declared record counts
+//! (`declared`). A round has *headroom* if no count that an agency contributes can be so large that encoding clamps it.
 
 use crate::operation::Operation;
 use crate::plan::{MAX_RECORDS_PER_NODE, Plan};
@@ -6,8 +7,8 @@ use crate::spec::{JobSpec, ModelSpec, TextSpec};
 use crate::version::{Version, has_holdout_split, has_target_epsilon, needs};
 
 impl Version {
-    /// Returns the version for a job if all agencies run the newest software. Later versions would change nothing for
-    /// it.
+    /// Returns the version for a job if all agencies run the newest software. The result may be older than the newest
+    /// version, if later versions would change nothing for the job.
     #[must_use]
     pub fn newest_for(spec: &JobSpec, declared: &[u64], is_continuation: bool) -> Self {
         Self::known_for(spec, declared, is_continuation, Self::NEWEST.number())
@@ -76,8 +77,8 @@ fn lacks_headroom(
 
 /// Whether clamping would affect feature standardisation or the fairness verdict.
 ///
-/// A column without missing values has a count equal to the number of records. If that count is clamped and the sum is
-/// not, the mean is off by many standard deviations.
+/// A column without missing values has as many values as there are records. If the count of its values is clamped and
+/// their sum is not, the mean is off by many standard deviations.
 fn clamps_decisive_counts(
     spec: &JobSpec,
     declared: &[u64],
@@ -96,7 +97,7 @@ fn operations_without_headroom(
     is_continuation: bool,
 ) -> Vec<Operation> {
     let mut spec = spec.clone();
-    // Fix the training noise, which does not affect headroom and is slow to calibrate.
+    // Use an arbitrary constant for the training noise, which does not affect headroom and is slow to calibrate.
     spec.privacy.noise_multiplier = Some(0.1);
     let Ok(plan) = Plan::derive(&spec, declared, version, is_continuation, [0; 32]) else {
         return Vec::new();

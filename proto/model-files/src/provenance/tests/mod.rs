@@ -196,7 +196,7 @@ fn inconsistent_release_is_refused_despite_valid_signatures() {
     let found = signed("approval.txt", b"All agencies agree.".to_vec());
     assert!(matches!(&found[..], [item] if item.contains("not part of a release")), "{found:?}");
 
-    // Change each field of the lineage, except those of the one agency that is not in the model.
+    // Change each field of the lineage, except those of the one agency whose data did not contribute to the model.
     let lineage: Value = read(&release, LINEAGE);
     let mut pointers = Vec::new();
     leaves(&lineage, String::new(), &mut pointers);
