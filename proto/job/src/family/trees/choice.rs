@@ -1,5 +1,5 @@
-//! The boosting step of the tree method `random` in a job without noise: keeps the candidate trees with the highest
-//! gain, with Newton leaf values.
+//! The boosting step of the tree method `random` when `candidates > trees_per_round`, which is meant for jobs without
+//! noise: keeps the candidate trees with the highest gain, with Newton leaf values.
 //!
 //! Only `+ - * /` on f64 are used, in a fixed order, so all parties compute bit-identical results.
 
