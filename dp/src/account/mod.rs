@@ -8,9 +8,10 @@
 //!
 //! The combination is also a privacy filter: its guarantee holds even if jobs are chosen adaptively. Let A be the event
 //! that all spending stays within the first method's limit. Any event E splits into `E and A` and `E and not A`; in the
-//! latter, all spending is within the second limit. Their probabilities exceed `e^epsilon` times those on a
-//! neighbouring dataset by at most the first and the second method's part of delta, respectively. Accounts created by
-//! earlier versions always use only the second method.
+//! latter, all spending is within the second limit. With `P'` the probability on a neighbouring dataset,
+//! `P(E and A) <= e^epsilon P'(E and A) + gaussian_delta` and
+//! `P(E and not A) <= e^epsilon P'(E and not A) + renyi_delta`, where each method has its own part of delta. Accounts
+//! created by earlier versions always use only the second method.
 //!
 //! This module is independent of the ledger: the caller records who spends what on which data.
 
@@ -24,11 +25,12 @@ use crate::mechanism::Release;
 pub use renyi::{MIN_RESERVED_SHARE, best_order, conversion_cost};
 pub use spent::{Spent, UNPRICED, round_up};
 
-/// Minimum delta of an account. A smaller delta would barely cover a job's deductions for masking failure and
-/// cryptographic advantage.
+/// Minimum delta of an account. A smaller delta would barely cover the parts of delta that a job uses for the
+/// probability that masking fails and for an attacker's advantage against the cryptography.
 pub const MIN_DELTA: f64 = 1e-9;
 
-/// Share of the spendable delta used to convert Renyi divergence when the account also uses Gaussian accounting.
+/// Share of the spendable delta (delta without its `reserved_delta_share`) used to convert Renyi divergence to epsilon
+/// when the account also uses Gaussian accounting.
 const RENYI_DELTA_SHARE: f64 = 0.05;
 
 /// Relative tolerance for the effect of summation order. It exceeds the rounding error of any realistic account.
@@ -93,9 +95,9 @@ impl AccountTerms {
         Some(Self { epsilon, rdp, gaussian, ..*self })
     }
 
-    /// Returns terms for the combined spending of two accounts. Their guarantee is at least as strong as either
-    /// account's, and both accounts' amounts remain valid bounds without conversion. The smaller order is used, since
-    /// Renyi divergence grows with the order.
+    /// Returns terms for the combined spending of two accounts. The returned terms give a guarantee at least as strong
+    /// as either account's, and both accounts' spent amounts remain valid bounds without conversion. The smaller order
+    /// is used, since Renyi divergence grows with the order.
     #[must_use]
     pub fn joined(&self, other: &Self) -> Self {
         let (epsilon, delta) = (self.epsilon.min(other.epsilon), self.delta.min(other.delta));
@@ -157,8 +159,8 @@ impl AccountTerms {
         }))
     }
 
-    /// Returns the share of the budget remaining after `spent` that `cost` would consume, by the tighter method. A
-    /// value above 1 means that the cost exceeds the remaining budget.
+    /// Returns `cost / (limit - spent)`, under the accounting method for which this share is smaller. A value above 1
+    /// means that the cost exceeds the remaining budget.
     pub fn share_of_remaining(&self, spent: &Spent, cost: &Spent) -> f64 {
         let share = |spent: f64, cost: f64, capacity: f64| {
             // Reduce the capacity slightly, so that a cost with a share of at most 1 also passes `method_with_room`
@@ -207,8 +209,9 @@ impl AccountTerms {
         }
     }
 
-    /// Returns the epsilon of an arbitrarily small release. At a fixed Renyi order, conversion for delta has a constant
-    /// cost that the first release incurs. Gaussian differential privacy has no such cost.
+    /// Returns the epsilon of an arbitrarily small release. At a fixed Renyi order, the conversion to (epsilon, delta)
+    /// adds the constant `conversion_cost` to epsilon, however small the first release is. Gaussian differential
+    /// privacy has no such cost.
     pub fn min_epsilon(&self) -> f64 {
         self.epsilon_at(&Spent { rdp: f64::MIN_POSITIVE, gaussian: f64::MIN_POSITIVE })
     }
@@ -236,7 +239,8 @@ impl AccountTerms {
         renyi::spendable_delta(self.delta, self.reserved_delta_share) * part
     }
 
-    /// Converts an epsilon to Renyi divergence at the account's order. Returns 0 if conversion leaves nothing.
+    /// Converts an epsilon to Renyi divergence at the account's order. The result is
+    /// `max(0, epsilon - conversion_cost)`, rounded down.
     fn rdp_for_epsilon(&self, epsilon: f64) -> f64 {
         (epsilon - conversion_cost(self.order, self.renyi_delta())).next_down().max(0.0)
     }

@@ -111,8 +111,9 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     Ok(())
 }
 
-/// Chooses the tests of a quick run and prints them. The run still builds the whole workspace: a build of some crates alone
-/// would give dependencies other features and compile them again, while cargo skips what has not changed anyway.
+/// Chooses the tests of a quick run and prints them. The run still builds the whole workspace: building only some
+/// crates would change the enabled features of their dependencies, and so recompile those dependencies. A workspace
+/// build skips unchanged crates anyway.
 fn select(repo: &Repo, base: Option<&str>) -> Result<Selection> {
     let changes = Changes::since(repo.root(), base)?;
     let metadata = ["metadata", "--no-deps", "--locked", "--format-version=1"];

@@ -21,7 +21,7 @@ pub const DAYS_PER_YEAR: i64 = 365;
 pub struct YearlySpending {
     /// Epsilon of the charges in that period plus all open reservations.
     pub committed: f64,
-    /// The committed epsilon with one more job.
+    /// Like `committed`, but including the reservation of the job for which the forecast is made.
     pub committed_with_job: f64,
     /// Epsilon of the smallest possible release.
     pub min_epsilon: f64,

@@ -1,7 +1,8 @@
 //! Adapters on a pretrained decoder, whose base model is read from the files that the job names.
 //!
 //! A record that is alone in its microbatch is computed at its own length, not the context length, and logits are
-//! computed only at target positions. Both depend on that record alone, so no other record affects its gradient.
+//! computed only at target positions. That length and those positions depend on that record alone, so no other record
+//! affects its gradient.
 
 use std::path::PathBuf;
 

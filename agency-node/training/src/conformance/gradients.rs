@@ -65,8 +65,8 @@ pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(config: &SuiteConfig<'
     }
 }
 
-/// Checks, over more than one microbatch, that predicted probabilities match those of the f64 oracle. A model that
-/// predicts values of the row itself must match the oracle's mean squared errors.
+/// Checks, over more than one microbatch, that predicted probabilities match those of the f64 oracle. A model whose
+/// targets are values of its input row, rather than a label, must match the oracle's mean squared errors.
 pub(super) fn prediction_is_the_forward_pass(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random_records(270, 3.0, 3);

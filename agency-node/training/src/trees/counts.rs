@@ -13,8 +13,8 @@ use crate::survival::times::SurvivalTimes;
 
 /// Sums clipped counts over privacy units. The result starts with one count per outcome. Each column follows: a numeric
 /// column has one count per group of adjacent bins and one for missing values, and a categorical column has one per bin
-/// and outcome. Last come the count, sum and sum of squares of a numeric label, or the follow-up moments of a survival
-/// label.
+/// and outcome. Last come the count, sum and sum of squares of a numeric label, or, for a survival label, the numbers
+/// of records last observed at each interval boundary and of events in each interval.
 ///
 /// In classification, the outcomes are the classes. A record with a numeric or survival label divides its weight
 /// between a low and a high outcome. Records without a valid label are skipped.
@@ -98,14 +98,16 @@ pub(super) fn sum_counts(
     total.iter().map(|fixed_point_sum| *fixed_point_sum as f64 / FIXED_POINT_SCALE).collect()
 }
 
-/// Returns the outcomes under which a record is counted, with weights that sum to 1. An outcome is the record's class;
-/// any other label is divided between a low and a high outcome.
+/// Returns the outcomes under which a record is counted, with weights that sum to 1. In classification, the record's
+/// class gets all the weight. Otherwise the weight is divided between outcome 0 (low) and outcome 1 (high), and a
+/// larger label gives more to outcome 1.
 fn outcome_weights(kind: Outcomes, table: &Dataset, row: u32) -> Option<Vec<(usize, f64)>> {
     let scaled_label = table.label_cells(row).first().copied().map(f64::from);
     let high_outcome_weight = match kind {
         Outcomes::Classes(classes) => {
             return softmax::class(table.label(row), classes).map(|class| vec![(class, 1.0)]);
         }
+        // Maps the scaled label from `[-1, 1]` to `[0, 1]`.
         Outcomes::Number => (scaled_label? + 1.0) / 2.0,
         Outcomes::Count(_) | Outcomes::Times(_) => scaled_label?,
     };

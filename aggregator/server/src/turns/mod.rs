@@ -1,9 +1,9 @@
 //! Time-slices jobs that share an agency. A node computes for one job at a time, so only the job that has the *turn*
 //! runs attempts. Jobs without a common agency run concurrently.
 //!
-//! A query waits for at most one attempt of each training job. Consecutive queries together get as much time as that
-//! attempt took, and training jobs share time about evenly. This module is independent of sessions, tasks and clocks.
-//! Times are in milliseconds.
+//! A query waits for at most one attempt of each training job. Queries may then keep overtaking a waiting training job
+//! for as long as that job's latest attempt took, up to `max_training_pause`. Training jobs share time about evenly
+//! with each other. This module is independent of sessions, tasks and clocks. Times are in milliseconds.
 
 use std::collections::{HashMap, HashSet};
 
@@ -26,7 +26,7 @@ pub(crate) struct ScheduledJob<'a> {
     pub(crate) id: &'a str,
     pub(crate) agencies: &'a [String],
     pub(crate) is_query: bool,
-    /// The job's state; `None` until it has applied the last decision.
+    /// The job's state; `None` until the job has applied the scheduler's latest `Step`.
     pub(crate) readiness: Option<TurnReadiness>,
     /// Whether the job is still in the offer phase, before key agreement.
     pub(crate) is_offered: bool,
@@ -203,8 +203,8 @@ fn should_yield(
         // The job's attempt is about to begin.
         (false, TurnReadiness::Ready) => false,
         (false, TurnReadiness::Running) => {
-            // A job with shorter attempts keeps the turn for about as long as one attempt of the next job takes. Its
-            // own attempt time is subtracted because its running attempt still finishes.
+            // A job with shorter attempts keeps the turn for about as long as one attempt of the next job takes. The
+            // attempt time of `job` is subtracted because `job` still finishes its running attempt after it yields.
             let time_slice = next_job.last_attempt_millis.saturating_sub(job.last_attempt_millis);
             next_job.is_query || job.last_attempt_millis == 0 || held_for >= time_slice
         }

@@ -157,7 +157,7 @@ impl Target {
             Self::Event { positive, negative, duration, .. } => {
                 let text = format!("The event is {positive:?}; {negative:?} means censored.");
                 let detail = decision(Topic::Event, text).with_option("--event", negative);
-                (format!("an event after the time in {duration:?}"), Some(detail))
+                (format!("a time to event, with the follow-up time in {duration:?}"), Some(detail))
             }
         };
         let mut kind =

@@ -1,10 +1,12 @@
-//! Finds which tables of sums one row can reach at once, by branch and bound over their conditions.
+//! Finds which tables of sums one row can reach at once, by branch and bound over their conditions. A row *reaches* a
+//! table if it satisfies the table's condition.
 //!
-//! The search fixes one column at a time to a class of values (`partial_evaluation.rs`) and treats the remaining columns as
-//! unconstrained. Every step therefore gives an upper bound, and the result is exact if [`SEARCH_BUDGET`] suffices.
-//! Columns are assumed independent, which can only overestimate.
+//! The search fixes one column at a time to a class of values (`partial_evaluation.rs`) and treats the remaining
+//! columns as unconstrained. Every step therefore gives an upper bound, and the result is exact if [`SEARCH_BUDGET`]
+//! suffices. Every combination of the columns' values is assumed possible, which can only overestimate what a row
+//! reaches.
 //!
-//! All parties compute this, so the search order and budget are part of manifest version 10.
+//! All parties must get the same result, so manifest version 10 fixes the search order and the search budget.
 
 use std::cmp::Reverse;
 
@@ -141,7 +143,7 @@ mod tests {
     /// A row's cells in columns of texts and of numbers; `None` is missing.
     type Row = ([Option<&'static str>; 2], [Option<f64>; 2]);
 
-    const PORTS: [&str; 3] = ["a", "b", "c"];
+    const TEXT_VALUES: [&str; 3] = ["a", "b", "c"];
 
     /// A reference implementation of evaluating a condition on a row.
     fn holds(filter: &Filter, row: &Row) -> Truth {
@@ -181,7 +183,7 @@ mod tests {
     fn filters() -> impl Strategy<Value = Filter> {
         use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
         let column = |names: [&'static str; 2]| prop::sample::select(names.to_vec());
-        let values = prop::sample::subsequence(PORTS.to_vec(), 0..=2);
+        let values = prop::sample::subsequence(TEXT_VALUES.to_vec(), 0..=2);
         let is = prop::sample::select(vec![Less, LessOrEqual, Equal, GreaterOrEqual, Greater]);
         let to = prop::sample::select(vec![-0.0, 0.0, 1.0]);
         let any = prop::sample::select(vec!["port1", "port2", "x1", "x2"]);

@@ -13,7 +13,7 @@ use crate::ids::NodeSet;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum AbortReason {
-    /// Too few nodes are in the epoch.
+    /// Too few nodes are in the epoch (the rounds that share one key agreement).
     TooFewInEpoch = 1,
     /// Too few nodes committed to the attempt.
     TooFewCommits = 2,

@@ -118,8 +118,8 @@ fn to_text<'a>(value: Value<'a>) -> Result<Cow<'a, str>, Value<'a>> {
     }
 }
 
-/// Returns a date or timestamp in a canonical form that is independent of other rows. If one value has a time,
-/// exporting programs append `00:00:00` to all dates of the column.
+/// Returns a date or timestamp in a canonical form that is independent of other rows. A time of `00:00:00` is dropped,
+/// because exporting programs append it to all plain dates of a column if any value in that column has a time.
 fn canonical_date(text: Cow<'_, str>) -> Cow<'_, str> {
     const DATE_LENGTH: usize = "YYYY-MM-DD".len();
     let trimmed = text.trim();

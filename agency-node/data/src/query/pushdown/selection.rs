@@ -193,7 +193,7 @@ impl Ranges<'_> {
     }
 
     /// Selects the rows that the query may treat as missing: NULL, missing-value codes, non-finite numbers, and
-    /// timestamps outside the calendar.
+    /// timestamps outside the supported range `CALENDAR`.
     fn select_missing(&self) -> Selection {
         let TypedColumn { column, cell_type, codes } = self.typed;
         let mut parts = vec![Selection::Null(*column)];

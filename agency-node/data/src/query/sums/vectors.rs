@@ -1,7 +1,8 @@
 //! Adds the rows of a batch to the sums, a few measures (summed counts or products) at a time.
 //!
 //! Each sum receives the same values in the same order as in row-by-row execution, and each rounding uses the same
-//! randomness. In both modes, a row that fails the conditions adds zeros instead of being skipped.
+//! randomness. In both batch and row-by-row execution, a row that fails the conditions adds zeros instead of being
+//! skipped.
 
 use rand_core::CryptoRng;
 use tributary_job::query::Truth;
@@ -19,12 +20,14 @@ const MEASURES_PER_PASS: usize = 4;
 pub(in crate::query) struct BatchAccumulator {
     batch_matcher: BatchMatcher,
     measures: Measures,
+    /// For each measure of the current pass, each row's contribution in grid steps (fixed-point units).
     steps: [Vec<i64>; MEASURES_PER_PASS],
     /// Number of rows added so far, which determines whether a sum may overflow.
     rows_seen: i64,
 }
 
-/// The batch counterpart of [`RowMatcher`], cached by code.
+/// The batch counterpart of [`RowMatcher`], with results cached by dictionary code (the index of a value among its
+/// column's distinct values).
 struct BatchMatcher {
     filter: BatchCondition,
     groups: Vec<ByCode<u32>>,

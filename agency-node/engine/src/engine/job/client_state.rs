@@ -2,10 +2,11 @@
 //! Algorithm 1) or its personalised tensors (`training.personal`). It holds the value after the certified rounds and a
 //! pending update.
 //!
-//! Like the shared state, it changes only with certified rounds. The pending update is persisted before the vector is
-//! sent, because a process that crashes afterwards cannot recompute it, while a later certificate still shows whether
-//! the vector is in the sum. The client state is derived from records and never leaves the node. This module must not
-//! depend on records or trainers; `contribution` computes the values.
+//! Like the model state that all agencies share, the client state changes only with certified rounds. The pending
+//! update is persisted before the node sends its masked vector. After a crash the node cannot recompute the update, but
+//! must still apply it if the round's certificate shows that the vector is in the sum. The client state is derived from
+//! records and never leaves the node. This module must not depend on records or trainers; `contribution` computes the
+//! values.
 
 use tributary_secagg::{Digest, NodeIndex, ResultQc};
 use zeroize::Zeroizing;
@@ -18,7 +19,8 @@ pub(in crate::engine) struct ClientState {
     pending: Option<PendingUpdate>,
 }
 
-/// The update that belongs to the last vector that may have been sent.
+/// The new client state that was computed with the latest vector, which may have been sent. `context` is the hash that
+/// identifies the attempt.
 struct PendingUpdate {
     round: u32,
     context: Digest,

@@ -126,7 +126,7 @@ fn approval_form(
 ) -> Markup {
     let RequestStatus { hash, dataset, .. } = subject.request;
     if let Some(problem) = &subject.refused {
-        return html! { p.problem { "No approval changes this: " (problem) "." } };
+        return html! { p.problem { "This request is refused even if you approve it: " (problem) "." } };
     }
     let (name, needs_passphrase) = match signer(desk_request, context, hash) {
         Ok(signer) => signer,
@@ -247,11 +247,11 @@ fn refusal_form(
     let hint = match (what, subject.last_day) {
         ("deny" | "take-back", _) => "The reason stays in this agency's audit log.",
         _ if subject.request.kind == "project" => {
-            "The reason stays in this agency's audit log. The agency leaves the project, whose jobs end here."
+            "The reason stays in this agency's audit log. The agency leaves the project, whose jobs end at this node."
         }
-        (_, None) => "The reason stays in this agency's audit log. The job ends here permanently.",
+        (_, None) => "The reason stays in this agency's audit log. The job ends at this node permanently.",
         (_, Some(_)) => {
-            "The reason stays in this agency's audit log. All jobs of the study end here."
+            "The reason stays in this agency's audit log. All jobs of the study end at this node."
         }
     };
     let readers = match subject.last_day {
@@ -259,7 +259,7 @@ fn refusal_form(
             "The researcher, the central team and everybody who may see the request can read it."
         }
         None => {
-            "The researcher, the central team, everybody who may see the job and its other agencies can read it, and \
+            "The researcher, the central team, the job's other agencies and anyone who may see the job can read it, and \
              it stays in the signed job log."
         }
     };

@@ -75,7 +75,7 @@ pub async fn check_continuation(
     }
     Err(OperationError::Refused(format!(
         "job {id} did not pass its fairness gate: a job that continues it needs the same [fairness], data.groups and \
-         dataset and all of its agencies, or a waiver by another operator (`aggregator model waive`)"
+         dataset and all agencies of job {id}, unless another operator waives the gate (`aggregator model waive`)"
     )))
 }
 
@@ -90,7 +90,7 @@ pub fn blocked_model_advice(job: &str, results: &Fairness) -> Option<String> {
         .as_ref()
         .map(|_| format!(" To reduce the gap in another job: `aggregator fairness repair {job}`."));
     Some(format!(
-        "The model cannot be exported.{} To allow it anyway, an operator who did not submit the job runs: \
+        "The model cannot be exported.{} To allow the export anyway, an operator who did not submit the job runs: \
          `aggregator model waive {job} --reason TEXT`",
         repair.unwrap_or_default()
     ))
@@ -173,8 +173,8 @@ fn refusal_message(id: &str, results: &Fairness) -> String {
     format!("job {id} did not pass its fairness gate {advice}: {}", lines.join("; "))
 }
 
-/// Whether `next` has all of the earlier job's criteria and groups, on the same population. A nearly identical model
-/// could pass on a different population.
+/// Whether `next` has all of the earlier job's criteria and groups, on the same population: the same dataset, and at
+/// least the earlier job's agencies. A nearly identical model could pass on a different population.
 fn keeps_gate(earlier_job: &JobSpec, next: &JobSpec) -> bool {
     let (Some(old), Some(new)) = (&earlier_job.fairness, &next.fairness) else { return false };
     old.threshold == new.threshold

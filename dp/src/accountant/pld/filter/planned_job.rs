@@ -1,9 +1,10 @@
 //! An upper bound on the epsilon of a whole job, whose releases are all planned in advance.
 //!
 //! The plan fixes each release's noise and sampling rate, although the released function of the data may depend on
-//! earlier results. The composition of the scalar releases that dominate each of them then dominates the job (Zhu,
-//! Dong, Wang, "Optimal accounting of differential privacy via characteristic function", 2022, theorem 10). The bound
-//! does not cover later jobs. That requires a [price](super::Price), which is slightly higher.
+//! earlier results. Each release is dominated by (is at least as private as) a one-dimensional release, and the
+//! composition of these one-dimensional releases dominates the job (Zhu, Dong, Wang, "Optimal accounting of
+//! differential privacy via characteristic function", 2022, theorem 10). The bound does not cover later jobs. Composing
+//! the job with later ones requires a [price](super::Price), which is slightly higher.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -17,9 +18,9 @@ use super::normal::hockey_stick;
 use crate::accountant::functions::exp;
 use crate::error::DpError;
 
-/// Share of delta allowed for truncated losses.
+/// Share of delta allowed for the probability in the tails that are cut off the privacy loss distributions.
 const TRUNCATION_DELTA_SHARE: f64 = 1e-3;
-/// Relative width at which the search for epsilon stops. The upper end is returned.
+/// The bisection for epsilon stops once `(high - low) / high` is at most this value, and returns `high`.
 const PRECISION: f64 = 1e-8;
 /// Relative error of sums over a loss distribution, per release.
 const ROUNDING: f64 = 1e-11;
@@ -75,7 +76,8 @@ impl JobLoss {
         })
     }
 
-    /// Returns the smallest epsilon at `delta`, rounded upwards, or `None` if the losses are too large for any grid.
+    /// Returns the smallest epsilon at `delta`, rounded upwards, or `None` if the search passes `MAX_EPSILON` without
+    /// finding one.
     pub fn epsilon(&self, delta: f64) -> Option<f64> {
         *self.cache_entry(delta).get_or_init(|| self.search(delta))
     }
@@ -172,8 +174,8 @@ mod tests {
         JobLoss::new(releases, delta).unwrap().epsilon(delta).unwrap()
     }
 
-    /// (sampling rate, noise multiplier, releases, delta, epsilon, maximum ratio of the bound to it), epsilon from
-    /// dp-accounting 0.6.
+    /// (sampling rate, noise multiplier, releases, delta, reference epsilon, maximum of our epsilon / reference
+    /// epsilon). The reference epsilons are from dp-accounting 0.6.
     const ORACLE: [(f64, f64, u32, f64, f64, f64); 12] = [
         (1.0, 1.0, 1, 1e-5, 4.3771781, 1.0001),
         (1.0, 50.0, 1000, 1e-6, 2.9216006, 1.0001),

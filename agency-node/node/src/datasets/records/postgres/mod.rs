@@ -1,9 +1,9 @@
 //! A PostgreSQL query as a read-only table, streamed through a cursor with a few thousand rows in memory. For a
 //! researcher's query, the database may group and sum the rows (`query_pushdown.rs`).
 //!
-//! The SQL text is the agency's own and is stored in the dataset's configuration file. No job can change it, so its
-//! failures cannot be used to probe the data. A dedicated thread drives the connection, because tables are read from
-//! code that cannot await network I/O.
+//! The SQL text is the agency's own and is stored in the dataset's configuration file. No job can change that SQL text,
+//! so a researcher cannot probe the data by making the statement fail. A dedicated thread drives the connection,
+//! because tables are read from code that cannot await network I/O.
 
 mod command;
 mod config;
