@@ -5,6 +5,7 @@ Takes the same program as ``test_run.py``.
 
 import contextlib
 import io
+import os
 import pickle
 import shutil
 import tempfile
@@ -14,7 +15,6 @@ from pathlib import Path
 
 import numpy
 import pandas
-
 import tributary
 
 #: Quick, and without what a model is compared with.
@@ -38,11 +38,26 @@ def loans(rows=3000):
     )
 
 
+def first_block(page, language):
+    """Returns the first code block in this language of a guide for researchers."""
+    guide = Path(__file__).resolve().parents[2] / "docs/researchers" / page
+    return guide.read_text(encoding="utf-8").split(f"```{language}\n")[1].split("```")[0]
+
+
 class Fitting(unittest.TestCase):
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.folder = Path(folder.name)
+
+    def test_the_guide_prints_the_output_it_shows(self):
+        example = first_block("simulate.md", "python") + first_block("python.md", "python")
+        expected, printed = first_block("python.md", "text"), io.StringIO()
+        self.addCleanup(os.chdir, os.getcwd())
+        os.chdir(self.folder)
+        with contextlib.redirect_stdout(printed), self.assertWarnsRegex(tributary.TributaryWarning, r"89\+"):
+            exec(example, {})  # noqa: S102
+        self.assertEqual(printed.getvalue(), expected)
 
     def test_a_data_frame_becomes_a_model_with_the_usual_methods(self):
         frame = loans()
