@@ -1,8 +1,8 @@
 //! Clips a privacy unit's contribution: the norm bound, the clip factor, the clipped sum, and a bound on how much
 //! rounding in that sum can increase one unit's influence.
 //!
-//! This module works on plain vectors. Underestimating a norm would break the guarantee, so all rounding is
-//! conservative.
+//! This module works on plain vectors. Underestimating a norm would break the guarantee, so norms and error bounds are
+//! rounded up, and clip factors down.
 
 use pulp::Arch;
 
@@ -20,7 +20,8 @@ const UNSCALED_RANGE: std::ops::Range<f64> = 1e-200..1e200;
 
 /// An upper bound of the L2 norm. NaN if a coordinate is NaN, infinite if one is infinite.
 pub fn norm_upper(values: &[f64]) -> f64 {
-    // The slack covers one squaring and n additions per term, in any order, then a square root and a product.
+    // The slack covers the rounding errors of one squaring and `values.len()` additions per term, in any order, then a
+    // square root and a product.
     let slack = (values.len() as f64 + 16.0) * 2.0 * f64::EPSILON;
     let unscaled_sum = Arch::new().dispatch(
         #[inline(always)]
@@ -106,9 +107,9 @@ pub fn clip_in_place(contribution: &mut [f64], clip: f64) -> f64 {
 ///
 /// The computed sum differs from the exact one by at most `gamma_m * sum_i |g_ij|` in coordinate j, hence by
 /// `gamma_m * m * C` in L2, with `gamma_m = m u / (1 - m u)` (Higham, "Accuracy and stability of numerical algorithms",
-/// section 4.2). Two neighbouring sums may err in opposite directions: `eta = 2 m gamma_m`. Eight more roundings cover
-/// computing and applying the clip factor. Here `m` is `terms`, `u` the unit roundoff, `C` the clip norm and `g_i` a
-/// contribution.
+/// section 4.2). The sums over two neighbouring datasets may err in opposite directions: `eta = 2 m gamma_m`. Eight
+/// more roundings cover computing and applying the clip factor. Here `m` is `terms`, `u` the unit roundoff, `C` the
+/// clip norm and `g_i` a contribution.
 ///
 /// # Errors
 /// If `terms` is 0 or above 2^26.

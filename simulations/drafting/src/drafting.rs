@@ -21,8 +21,8 @@ use crate::decide::times;
 use crate::detect::leaks::Outcomes;
 use crate::profile::columns::Columns;
 
-/// With `--keep-all`, a table with fewer rows than this lists every category value, because hardly any value would
-/// reach the minimum frequency.
+/// With `--keep-all`, the job for a table with fewer rows than this and no person column lists every category value,
+/// because hardly any value would reach the minimum frequency.
 const TINY_TABLE_ROWS: u64 = 100;
 
 /// The name of a column that is left out, and why.

@@ -16,7 +16,8 @@ impl Dataset {
     /// the record's content and the number of identical records before it, or on its person if there is a person
     /// column. The token windows of a text stay together.
     ///
-    /// The first call is slower, because it computes the split keys of all records.
+    /// The first call is slower, because it computes the split keys of all records. A split key is the 32-bit hash that
+    /// decides whether a record is held out.
     ///
     /// # Panics
     /// If there is no such record.
@@ -98,8 +99,9 @@ impl Dataset {
         first(text)..end
     }
 
-    /// Appends the bytes from which a record's split key is derived: everything that the job reads of it. Groups are
-    /// included, because otherwise inserting a record could shift keys between records that differ only in their group.
+    /// Appends the bytes from which a record's split key is derived: everything that the job reads of it. The record's
+    /// fairness groups are included, because otherwise inserting a record could shift keys between records that differ
+    /// only in their group.
     fn add_content(&self, row: usize, out: &mut Vec<u8>) {
         out.extend(self.labels.get(row).unwrap_or_default().to_le_bytes());
         out.extend(self.durations.row(row).iter().flat_map(|v| v.to_bits().to_le_bytes()));

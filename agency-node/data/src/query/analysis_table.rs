@@ -86,7 +86,7 @@ fn encode(cell: CellValue, column: &Column) -> f64 {
 /// All rows with their persons, from which at most `limit` rows per person are sampled.
 ///
 /// A row's rank is derived from a random key, the person's identifier and the row's position among that person's rows.
-/// For any key, adding a person therefore changes no other person's sample.
+/// Rows with lower ranks are sampled first. For any key, adding a person therefore changes no other person's sample.
 struct PersonRows {
     limit: usize,
     key: u64,

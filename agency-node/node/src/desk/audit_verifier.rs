@@ -1,7 +1,7 @@
 //! Incremental verification of the audit log, for a page that is loaded repeatedly.
 //!
-//! A modified line can only be detected by reading it, so all lines are hashed in batches every time. They are parsed
-//! and their signatures verified only once, as long as that hash is unchanged.
+//! A modified line can only be detected by reading it, so all lines are hashed in batches every time. Each line is
+//! parsed and its signature verified only once, unless the hash of the already verified lines changes.
 
 use aws_lc_rs::digest::{Context, SHA256};
 use tributary_secagg::VerifyingKey;

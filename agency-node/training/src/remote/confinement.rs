@@ -1,7 +1,8 @@
 //! The sandbox restrictions that take effect before a trainer program receives a record. Both trainer programs apply
-//! these lists.
+//! this module's lists of system calls and paths.
 //!
-//! The lists are compiled into the libtorch trainer. The transformers trainer receives them in its first frame.
+//! The lists are compiled into the libtorch trainer. The transformers trainer receives the lists in the first frame
+//! that is sent to it.
 
 use std::path::PathBuf;
 

@@ -1,14 +1,15 @@
 //! Harrell's concordance index: how often the record with the higher risk has its event first.
 //!
-//! A result computed on real records is sensitive.
+//! No noise is added here, so an index computed on real records is confidential.
 
 /// Returns the concordance index of predicted risks (Harrell et al. 1982, "Evaluating the yield of medical tests") in
 /// `O(n log n)` time. Each label is the event time or the negated censoring time.
 ///
 /// A pair is comparable if the shorter time ends in an event or, at equal times, if exactly one record has an event.
-/// Tied risks count one half. Without censoring before the last event, the index summarises the area under the ROC
-/// curve over all time cut-offs. Returns `None` if no pair is comparable, the lengths differ, or a risk or label is
-/// NaN.
+/// The index is the fraction of comparable pairs in which the record that has its event first has the higher risk; a
+/// pair with equal risks counts one half. Without censoring before the last event, the index summarises the area under
+/// the ROC curve over all time cut-offs. Returns `None` if no pair is comparable, the lengths differ, or a risk or
+/// label is NaN.
 pub fn concordance(risks: &[f32], labels: &[f32]) -> Option<f64> {
     let has_nan = |values: &[f32]| values.iter().any(|v| v.is_nan());
     if risks.len() != labels.len() || has_nan(risks) || has_nan(labels) {

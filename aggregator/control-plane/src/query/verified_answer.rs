@@ -1,6 +1,7 @@
-//! A query's answer, computed from its evidence and trusted only because of the round certificate.
+//! A query's answer, computed from its evidence (the job's signed records). The answer is trusted only because of the
+//! round certificate, in which a quorum of nodes signed the result.
 //!
-//! This module reads evidence files, and must stay independent of their source and of the caller.
+//! This module reads evidence files, and must not depend on how the files were obtained or on which code calls it.
 
 use std::path::Path;
 
@@ -61,7 +62,8 @@ impl VerifiedAnswer {
         Ok(Self { job: job.to_owned(), content, replay })
     }
 
-    /// Like [`Self::read`], for evidence that arrives as a stream. It passes through a temporary folder.
+    /// Like [`Self::read`], for evidence that arrives as a stream. The files are saved in a temporary folder for
+    /// verification.
     ///
     /// # Errors
     /// If the transfer fails, or as [`Self::read`].

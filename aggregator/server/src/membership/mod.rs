@@ -102,7 +102,7 @@ impl MembershipService {
         let expires_at =
             codes::allowed_until(&self.store, &token).await.map_err(unavailable_status)?;
         // Read the enrolment time before issuing the certificate. A certificate that predates its member's last
-        // enrolment counts as replaced, so the other order could invalidate the new one.
+        // enrolment counts as replaced, so reading the time after issuing could invalidate the new certificate.
         let now = unix_now();
         // Validate the request before consuming the token, so that an invalid request leaves the token usable.
         let (chain, certificate) = match &parsed.certificate_request {
@@ -151,7 +151,7 @@ impl MembershipService {
         if agencies_before.iter().any(is_replaced) {
             tracing::warn!(
                 "{member} was enrolled already, and has another signing key now: ask the agency by telephone whether \
-                 it made this change; if not, `aggregator node revoke {member}`"
+                 it made this change; if not, run `aggregator node revoke {member}`"
             );
         }
         let serial = certificate.serial.clone();
@@ -292,8 +292,8 @@ fn foreign_certificate(member: &Member, peer: Option<&PeerInfo>) -> Result<NewCe
             "the token is for {member}, the certificate of this connection is {presented}'s"
         ))),
         None => Err(Status::invalid_argument(format!(
-            "there is neither a certificate request nor a certificate of an authority that \
-             [[pki]] names for {member}"
+            "the client sent neither a certificate request nor a certificate from an authority that \
+             the aggregator's [[pki]] settings name for {member}"
         ))),
     }
 }

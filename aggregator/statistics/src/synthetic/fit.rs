@@ -1,8 +1,8 @@
 //! Fits a distribution over all columns' bins to the noisy marginal tables.
 //!
 //! The model is a mixture of equally likely latent classes, within which the columns are independent, as in relaxed
-//! projection (Aydore and others 2021). Adam minimises the squared distance to each table, weighted by its inverse
-//! variance. The fit stops early on purpose: further steps would reproduce the noise.
+//! projection (Aydore and others 2021). Adam minimises the squared distance to each table, weighted by the inverse
+//! variance of that table's noise. The fit stops early on purpose: further steps would reproduce the noise.
 #![allow(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use tributary_analyses::marginals::{BinnedColumn, CellValue, CountTable, Counts};
@@ -24,14 +24,15 @@ const LEARNING_RATE: f32 = 0.05;
 /// Adam's decay rates for the mean and the mean square of the gradient.
 const ADAM_BETAS: (f32, f32) = (0.9, 0.99);
 
-/// The half-width of the random differences between the classes' initial logits.
+/// Each initial logit gets a uniformly random offset between minus and plus this value, so that the classes differ.
 const INITIAL_SPREAD: f64 = 0.7;
 
 /// The strength with which neighbouring numeric bins are pulled towards similar class logits, relative to the learning
 /// rate.
 const SMOOTHING: f32 = 0.1;
 
-/// Columns with fewer bins are not smoothed: their neighbouring bins are far apart, or are codes.
+/// Columns with fewer bins are not smoothed: their neighbouring bins are far apart, or stand for numeric codes rather
+/// than quantities.
 const MIN_SMOOTHED_BINS: usize = 12;
 
 /// One number for each class. Classes are the innermost dimension, so that all loops are vectorised.

@@ -1,8 +1,9 @@
 //! A thin layer that runs the same SQL on SQLite and PostgreSQL.
 //!
 //! Statements use `$1` placeholders, `ON CONFLICT`, and integers for flags. The PostgreSQL schema emulates SQLite's
-//! `instr` function, and its `rowid` column in the tables `job` and `study`. On PostgreSQL, the sum of a column needs
-//! `CAST(.. AS BIGINT)`, and a failed statement aborts its transaction. Values are integers, text and bytes.
+//! `instr` function, and gives the tables `job` and `study` a `rowid` column like SQLite's. On PostgreSQL, the sum of a
+//! column needs `CAST(.. AS BIGINT)`, and a failed statement aborts its transaction. Values are integers, text and
+//! bytes.
 //!
 //! This module is independent of the schema.
 

@@ -30,16 +30,17 @@ pub struct SecureAggregationSpec {
     pub min_survivors: u16,
     /// Attempts per round before the job stops.
     pub max_attempts: u16,
-    /// Number of charged attempts that may fail in the whole job. Each failed training attempt leaves one round empty,
-    /// and unused spare attempts cost nothing. They are reserved as with `reserve_spare_attempts` if the job has fewer
-    /// than 4 rounds, or if this is more than 10 and more than half of its rounds.
+    /// Number of charged attempts that may fail in the whole job. Each failed training attempt uses up one round
+    /// without changing the model, and unused spare attempts cost nothing. However, the job behaves as if
+    /// `reserve_spare_attempts` were set if it has fewer than 4 rounds, or if `spare_attempts` exceeds both 10 and half
+    /// the number of rounds.
     pub spare_attempts: u32,
     /// Repeat a training round whose charged attempt failed. The spare attempts are then charged in advance, on top of
     /// the rounds, which takes more noise for the same epsilon.
     #[serde(skip_serializing_if = "is_default")]
     pub reserve_spare_attempts: bool,
-    /// Calibrate the noise of every attempt for the fewest survivors. By default a round is first tried with noise for its
-    /// whole cohort, and repeated with more noise if an agency drops out.
+    /// Calibrate the noise of every attempt for the smallest permitted number of survivors. By default a round is first
+    /// tried with noise for its whole cohort, and repeated with more noise if an agency drops out.
     #[serde(skip_serializing_if = "is_default")]
     pub always_allow_dropouts: bool,
 }
@@ -91,8 +92,8 @@ impl SecureAggregationSpec {
         Self { reserve_spare_attempts: false, always_allow_dropouts: false, ..self.clone() }
     }
 
-    /// Whether the section allows empty rounds, or noise calibrated for a cohort without dropouts. Both need manifest
-    /// version 13.
+    /// Whether the section allows empty rounds (training rounds that are not repeated after a charged attempt failed),
+    /// or noise calibrated for a cohort without dropouts. Both need manifest version 13.
     pub(crate) fn adapts_attempts(&self) -> bool {
         !(self.reserve_spare_attempts && self.always_allow_dropouts)
     }
@@ -102,7 +103,8 @@ impl SecureAggregationSpec {
         Self::for_agencies(5)
     }
 
-    /// Lowers the dropout fraction to the sparse default if no graph of this size tolerates it.
+    /// Lowers `dropout_fraction` to `SPARSE_DROPOUT` if no masking graph for this many agencies tolerates the current
+    /// fraction.
     pub(super) fn fit_dropouts(&mut self, agencies: usize) {
         let solve = |n| {
             Thresholds::solve(n, self.corrupt_fraction, self.dropout_fraction, self.min_survivors)

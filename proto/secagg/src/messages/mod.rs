@@ -2,8 +2,9 @@
 //!
 //! A frame is `version (16 bits) || type (8 bits) || body`. In a signed message the signature follows the body, and any
 //! MAC tags follow the signature, which does not cover them. A signature covers
-//! `H("signature", version, type, ctx, H(body))`. All fields are public, because a message is untrusted data until a
-//! state machine has validated it.
+//! `H("signature", version, type, ctx, H(body))`. `H` is the protocol's hash function, and `ctx` the message's context
+//! hash. All fields of the message types are `pub`, because a message is untrusted data until a state machine has
+//! validated it.
 
 mod abort;
 mod commit;

@@ -32,7 +32,8 @@ pub struct Thresholds {
     pub shamir_t: u16,
     /// Minimum number of survivors whose sum the nodes unmask.
     pub u_min: u16,
-    /// Number of neighbours of a node: `n - 1` in the complete graph, an even k below that in the sparse one.
+    /// Number of neighbours of a node: `n - 1` in the complete graph, and an even number k below `n - 1` in the sparse
+    /// graph.
     pub degree: u16,
 }
 
@@ -84,11 +85,12 @@ impl Thresholds {
     /// only they hold shares of its seeds.
     ///
     /// `C`, `tau` and `u_min` are as in [`Self::complete_graph`], and
-    /// `shamir_t = max(q_k, k/2 + q_(k/2), ceil((q_k + k - 1.25) / 2)) + 2`, where q_m bounds the corrupt nodes in
-    /// every window of m ring positions, except with a probability of `2^-47` (Bell, Bonawitz, Gascon, Lepoint,
-    /// Raykova, *Secure Single-Server Aggregation with (Poly)Logarithmic Overhead*, CCS 2020). `degree` is the smallest
-    /// even k for which every node still has `shamir_t` holders when `N - u_min` nodes are missing, except with a
-    /// probability of `2^-20`. If more nodes are missing, the attempt is aborted whatever the graph.
+    /// `shamir_t = max(q_k, k/2 + q_(k/2), ceil((q_k + k - 1.25) / 2)) + 2`, where q_m bounds the number of corrupt
+    /// nodes among any m consecutive positions of the ring on which the graph places the nodes, except with a
+    /// probability of `2^-47` (Bell, Bonawitz, Gascon, Lepoint, Raykova, *Secure Single-Server Aggregation with
+    /// (Poly)Logarithmic Overhead*, CCS 2020). `degree` is the smallest even k for which every node still has
+    /// `shamir_t` neighbours that hold its shares when `N - u_min` nodes are missing, except with a probability of
+    /// `2^-20`. If more nodes are missing, the attempt is aborted whatever the graph.
     ///
     /// # Errors
     /// [`ParameterError`] if a fraction is not in `[0, 1)`, the roster does not have 129 to [`MAX_ROSTER`] nodes, the
@@ -118,7 +120,7 @@ impl Thresholds {
     /// can use them.
     ///
     /// # Errors
-    /// A fraction that is not in `[0, 1)`, or more survivors than nodes.
+    /// A fraction that is not in `[0, 1)`, or a `u_min` above `n`.
     pub fn unmasked(
         n: u16,
         corrupt_fraction: f64,

@@ -9,8 +9,9 @@ use crate::ids::{NodeIndex, NodeSet};
 /// its opponents.
 ///
 /// An honest node contradicts only corrupt nodes, and therefore at most C, the tolerated number of corrupt nodes. A
-/// node that contradicts more is corrupt and is removed alone. Then both nodes of each remaining pair are removed, one
-/// pair at a time. Each pair contains a corrupt node, so no more honest than corrupt nodes are lost.
+/// node that contradicts more than C nodes is corrupt, and is removed without its opponents. Then both nodes of each
+/// remaining pair are removed, one pair at a time. Each pair contains a corrupt node, so no more honest than corrupt
+/// nodes are lost.
 pub(super) fn resolve_disputes(
     pairs: Vec<(NodeIndex, NodeIndex)>,
     present: &NodeSet,

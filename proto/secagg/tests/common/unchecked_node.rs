@@ -1,6 +1,7 @@
 //! A node without protocol checks, for tests that demonstrate why a check is needed. It is written from the
 //! specification, independently of the crate. It reads its stored ratchet keys, decrypts its shares and reveals any
-//! share on request. The module also contains the aggregator's side of the attack.
+//! share on request. The module also contains `unmask_single_vector`, with which a dishonest aggregator would recover
+//! one node's vector from the revealed shares.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Prk};
@@ -14,7 +15,7 @@ use super::MAX_ATTEMPTS;
 /// A node that answers every request for a share.
 pub struct UncheckedNode {
     me: NodeIndex,
-    /// For each peer: its index, and this node's shares of its self seed and escrow seed.
+    /// For each peer: the peer's index, and this node's shares of the peer's self seed and escrow seed.
     held: Vec<(NodeIndex, [u8; 32], [u8; 32])>,
 }
 

@@ -17,7 +17,8 @@ pub struct FileChunk {
     pub path: String,
     /// The next bytes of the file.
     pub data: Vec<u8>,
-    /// Total size of all files in the response. Only the first chunk carries it, if the aggregator reports it.
+    /// Total size of all files in the response. `None` in every chunk after the first, and also in the first if the
+    /// aggregator does not report the size.
     pub total_bytes: Option<u64>,
 }
 

@@ -11,10 +11,12 @@ use tributary_value::number::format_thousands;
 use crate::detect::sentinels::count_of_rows;
 use crate::profile::columns::{Column, MAX_COUNTED_PERSONS, Value};
 
-/// Lower limit on the number of persons who must share a listed value. This limit takes effect in small tables.
+/// Lower limit of `Threshold::min_persons`, the number of persons who must share a value for the job to list it. This
+/// limit takes effect in small tables.
 const MIN_PERSONS: u64 = 3;
 
-/// Upper limit on that number of persons without differential privacy, where a model can learn from rarer values.
+/// Upper limit of `Threshold::min_persons` for a job without differential privacy, where a model can learn from rarer
+/// values.
 const MAX_PERSONS_WITHOUT_NOISE: u64 = 5;
 
 /// Maximum number of values listed for one column.
@@ -33,7 +35,8 @@ pub(crate) struct Threshold {
 }
 
 impl Threshold {
-    /// Requires one person per thousand rows, clamped to the lower and upper limits.
+    /// Sets `min_persons` to `rows / 1000`, but to at least `MIN_PERSONS`, and to at most `MAX_COUNTED_PERSONS` with
+    /// noise or `MAX_PERSONS_WITHOUT_NOISE` without.
     pub fn new(rows: u64, has_noise: bool, counts_persons: bool) -> Self {
         let max = if has_noise { MAX_COUNTED_PERSONS } else { MAX_PERSONS_WITHOUT_NOISE };
         Self { min_persons: (rows / 1000).clamp(MIN_PERSONS, max), counts_persons }

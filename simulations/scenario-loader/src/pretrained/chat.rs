@@ -26,7 +26,7 @@ const MARKERS: [&str; 7] = [
 const THREE_EXCHANGES: [ChatRole; 6] = [User, Assistant, User, Assistant, User, Assistant];
 
 /// Role orders that a template may reject. Each entry has the roles of a sample conversation, and the indices of the
-/// messages whose prefixes are extracted from the rendered text.
+/// messages whose prefixes (the template's text before a message) are extracted from the rendered text.
 const OPTIONAL_ORDERS: [(&[ChatRole], &[usize]); 5] = [
     (&[System, User, Assistant, User, Assistant, User, Assistant], &[0, 1]),
     (&[Assistant, User, Assistant], &[0]),
@@ -35,6 +35,7 @@ const OPTIONAL_ORDERS: [(&[ChatRole], &[usize]); 5] = [
     (&[User, Assistant, Assistant, User, Assistant], &[2]),
 ];
 
+/// The error for a model without a chat template. Here and in `template_error`, "it" is the pretrained model.
 const NO_TEMPLATE: &str = "it has no chat template: choose an instruction-tuned model, or put a chat_template.jinja \
                            into a folder with its files";
 
@@ -66,7 +67,7 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
     }
     let prompt = text.get("prompt").and_then(Value::as_str);
     let prompt =
-        prompt.ok_or("data.text.chat: a template needs a question: set it in data.text.prompt")?;
+        prompt.ok_or("data.text.chat: set data.text.prompt to the user's message")?;
     let prompt = match Template::from_folder(folder)? {
         Some(template) => {
             let gaps =

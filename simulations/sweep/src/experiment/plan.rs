@@ -19,7 +19,8 @@ use super::vary::{apply_to_job, variants};
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Experiment {
-    /// The base scenario, relative to the file. Absent if the file is itself the scenario.
+    /// The path of the base scenario, relative to the file with the sweep settings. Absent if that file is itself the
+    /// scenario.
     pub scenario: Option<PathBuf>,
     seeds: Seeds,
     /// Whether every run starts from the job's own initial model. Otherwise the run's seed also determines the
@@ -39,8 +40,8 @@ pub struct Experiment {
     pub sites: bool,
     /// Job overrides. A list gives one cell per value, and several lists give all combinations.
     vary: Vec<Table>,
-    /// Privacy settings that the job file omits. Mode `none` fills in placeholders, which cells of other modes must not
-    /// inherit.
+    /// Names of the `[privacy]` settings that the job file omits. A job in privacy mode `none` gets placeholder values
+    /// for these settings, and cells of other modes must not inherit the placeholders.
     #[serde(skip)]
     pub not_given: Vec<&'static str>,
 }
@@ -162,7 +163,7 @@ impl Experiment {
     }
 
     /// Returns the cells in row order: baselines first, then by label, epsilon and seed. `scenario` is the base
-    /// scenario without job and seed. `seeds` overrides the file.
+    /// scenario without job and seed. `seeds`, if given, is a number of seeds that replaces the file's `seeds` setting.
     pub fn cells(
         &self,
         name: &str,
@@ -174,7 +175,7 @@ impl Experiment {
             (Some(count), _) => first_seeds(count)?,
             (None, Seeds::Count(count)) => first_seeds(*count)?,
             (None, Seeds::These(seeds)) => {
-                // A repeated seed adds no information and would make intervals too narrow.
+                // A repeated seed adds no information and would make confidence intervals too narrow.
                 let mut seen = BTreeSet::new();
                 seeds.iter().copied().filter(|seed| seen.insert(*seed)).collect()
             }

@@ -33,7 +33,7 @@ pub(super) fn parse(text: &str) -> Result<(Node, Vec<String>), String> {
     }
 }
 
-/// Splits an expression into tokens, each with its 1-based byte position.
+/// Splits an expression into tokens, each with its 1-based position, counted in characters.
 fn tokens(text: &str) -> Result<Vec<(Token, usize)>, String> {
     let mut tokens = Vec::new();
     let mut rest = text;

@@ -114,7 +114,8 @@ fn absorbed_spending_counts_towards_its_study() {
     // The spending is not attributed to another study.
     assert_eq!(local.committed_by_study("d", "88cd"), Some(0.0));
     assert_eq!(committed(&BudgetLedger::replay(&entries).unwrap(), "d"), committed(&local, "d"));
-    // Lost entries may have been about this study.
+    // Writing off lost ledger entries counts the whole budget of 8 towards this study, because the lost entries may
+    // have been the study's charges.
     local.write_off(&Head::default(), AT, &identity).unwrap();
     assert!(committed(&local, "d") > 7.99, "{}", committed(&local, "d"));
 }

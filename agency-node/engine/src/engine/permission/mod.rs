@@ -1,6 +1,6 @@
-//! Decides whether a job in progress may continue, according to its approval, its roster and the permitted hours. All
-//! are checked before every round. All but the hours are also checked before every privacy budget charge, so a round
-//! that began within the permitted hours may finish.
+//! Decides whether a job in progress may continue, according to its approval, its roster and the hours in which the
+//! node's policy permits work. All three are checked before every round. Only the approval and the roster are also
+//! checked before every privacy budget charge, so a round that began within the permitted hours may finish.
 
 mod reload;
 
@@ -63,7 +63,7 @@ impl Engine {
         }
     }
 
-    /// Returns the deferral for all jobs while there is no policy.
+    /// Returns the deferral (the reason why a job must wait) that applies to every job while the node has no policy.
     pub(super) fn missing_policy(&self) -> Option<Deferral> {
         let problem = self.setup.policy.approval.suspended.as_ref()?;
         let local = format!("no job runs here until there is a policy again: {problem}");
@@ -71,7 +71,7 @@ impl Engine {
     }
 
     /// Abandons the running attempts because this node cannot write its state, so that other parties do not wait for
-    /// them.
+    /// this node.
     pub fn handle_write_failure(&mut self) -> Vec<Output> {
         let mut out = Vec::new();
         for job in self.jobs.iter_mut().filter(|job| job.running.is_some()) {
@@ -315,7 +315,8 @@ impl Engine {
         if deferral.needs_steward {
             out.push(persist_request(&job.job, now));
             if job.manifest().spec.study.is_some() || job.manifest().spec.project.is_some() {
-                // The study's approval may have expired, in which case a data steward is notified of that too.
+                // The study's approval may have expired, in which case a data steward is notified of the expiry as well
+                // as of the paused job.
                 self.study_replies.invalidate();
             }
         }
@@ -333,7 +334,8 @@ impl Engine {
     }
 
     /// Tells the aggregator that a job continues, with its source statement (the signed declaration of its dataset and
-    /// approval). An audit event precedes this if the job was paused or the statement changed.
+    /// approval). If the job was paused or the statement changed, an audit event is written before the aggregator is
+    /// told.
     fn continue_job(&mut self, hash: &[u8; 32], grounds: &ApprovalBasis, out: &mut Vec<Output>) {
         let Some(job) = self.jobs.get(hash) else { return };
         let source = self.sign_source_statement(job, grounds, out);
@@ -374,6 +376,7 @@ impl Engine {
         };
         out.push(Output::Note(format!("job {name} is over: {outcome}")));
         let (job, audit_outcome) = (job_hash.clone(), outcome.clone());
+        // Personalised tensors are this agency's own part of the model, so they are kept after the job ends.
         let keeps_tensors = match self.jobs.get(&hash) {
             Some(job) => job.plan().personal.is_some(),
             None => {

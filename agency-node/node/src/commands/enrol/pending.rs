@@ -1,6 +1,7 @@
 //! The certificate request of an enrolment in progress, kept on disk so that an interrupted enrolment can be repeated.
 //!
-//! The aggregator answers the identical request with the certificate that it has issued, although the token is used up.
+//! If the node repeats an identical request, the aggregator returns the certificate that it issued the first time,
+//! although the first request has used up the enrolment token.
 
 use std::path::PathBuf;
 
@@ -52,7 +53,7 @@ pub(super) fn request(dir: &DataDir, token: &EnrolmentToken) -> anyhow::Result<C
     Ok(request)
 }
 
-/// Removes the file once the directory is enrolled.
+/// Removes the file once the node's enrolment is complete.
 pub(crate) fn remove(dir: &DataDir) -> anyhow::Result<()> {
     tributary_files::if_exists(std::fs::remove_file(path(dir)))?;
     Ok(())

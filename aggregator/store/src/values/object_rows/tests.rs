@@ -14,7 +14,7 @@ fn step(round: u32, state: &[u8]) -> Commit {
     Commit { certified: Some(certified), ..Commit::default() }
 }
 
-/// Attaches a temporary folder with 8-byte objects, and submits a job.
+/// Makes the store split large values into objects of at most 8 bytes in a temporary folder, and submits a job.
 async fn with_object_folder(store: Store) -> (Store, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let objects = Objects::folder(dir.path().join("objects"));
@@ -27,6 +27,7 @@ fn object_path(store: &Store, bytes: &[u8]) -> PathBuf {
     PathBuf::from(store.objects_location().unwrap()).join(hex::encode(object_name(bytes)))
 }
 
+/// Backdates the marks by just over a day. A mark records since when no database row has referred to an object.
 async fn age_marks_by_one_day(store: &Store) {
     let age_marks = query("UPDATE unnamed_object SET since = since - 86400001");
     age_marks.execute(&store.pool).await.unwrap();

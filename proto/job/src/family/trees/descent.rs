@@ -7,16 +7,17 @@ use super::contrasts::LeafContrast;
 use super::forest::{FEATURE_STATS_LEN, MOMENTUM};
 use super::grow::{ForestGrower, Step};
 
-/// Total step length over all rounds as a function of the signal-to-noise ratio S: `0.4 S` for large S, `S^2 / 1000`
-/// for small S. Tuned on eighteen public tables of 3,000 to 260,000 records.
+/// Total step length over all rounds as a function of the signal-to-noise ratio S: `min(0.4 S, S^2 / 1000)`. Tuned on
+/// eighteen public tables of 3,000 to 260,000 records.
 const TOTAL_STEP: (f64, f64) = (0.4, 1000.0);
 
-/// Maximum step per round. The curvature is at most 1, and descent with a momentum of 0.8 is stable up to 18.
+/// Maximum step per round. The curvature is at most 1, so descent with a momentum of 0.8 is stable for steps up to
+/// `2 (1 + 0.8) / (1 - 0.8) = 18`.
 const MAX_STEP: f64 = 15.0;
 
 impl ForestGrower {
-    /// Takes one gradient step on all contrasts and returns each candidate's index and leaf values. The sum is
-    /// `[tree][contrast][output]`.
+    /// Takes one gradient step on all contrasts and returns each candidate's index and leaf values. `sums` is indexed
+    /// as `[tree][contrast][output]`.
     pub(super) fn step_contrasts(
         &self,
         sums: &[f64],
@@ -57,7 +58,8 @@ impl ForestGrower {
         sums.chunks_exact(contrasts.len() * outputs).map(tree).enumerate().collect()
     }
 
-    /// Records, for each split's column, how far its single-level contrast exceeds the noise.
+    /// Adds the gain of each candidate split to the statistics of the split's column. The gain is
+    /// `sum^2 / noise^2 - 1`, averaged over the outputs, where `sum` is the contrast of the split's tree level alone.
     pub(super) fn record_gains(&self, parameters: &mut [f32], sums: &[f64], noise: f64) {
         if noise <= 0.0 {
             return;

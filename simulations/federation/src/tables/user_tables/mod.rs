@@ -1,5 +1,5 @@
 //! User-supplied tables for a simulation. Each file's format is detected as at dataset registration, and the scenario's
-//! `[tables]` section supplies the rest.
+//! `[tables]` section supplies the settings that cannot be detected.
 //!
 //! This module uses only the files and a job's columns. It is independent of how rows are partitioned.
 
@@ -118,8 +118,8 @@ impl TableFormat {
     }
 
     /// Returns the formats to try, in order, for a new table that is used with a run's model. Derived columns come from
-    /// `run_format`. So do missing-value codes and the time zone, unless these settings override them. The run's other
-    /// settings are only a fallback.
+    /// `run_format`. So do missing-value codes and the time zone, unless `self` sets them. The other file settings of
+    /// `run_format` apply only in the second candidate, and only where `self` leaves them unset.
     pub fn candidates_from_run(&self, run_format: &Self) -> [Self; 3] {
         let missing = if self.missing.is_empty() { &run_format.missing } else { &self.missing };
         let timezone = self.timezone.as_ref().or(run_format.timezone.as_ref());
@@ -288,8 +288,8 @@ impl TableFormat {
 }
 
 /// Returns the columns from which the number format of `wanted_columns` is inferred. If the file's delimiter is not a
-/// comma, these are all of its columns. In any other file only `wanted_columns` are used, because `"1,5"` in another
-/// column may be a list of two codes instead of a decimal number.
+/// comma, the result is all of the file's columns. In any other file only `wanted_columns` are used, because `"1,5"` in
+/// another column may be a list of two codes instead of a decimal number.
 pub(crate) fn columns_to_survey(table: &dyn Table, wanted_columns: &[String]) -> Vec<String> {
     let separator = table.notes().dialect.and_then(|form| form.delimiter);
     let (mut names, mut others) = (wanted_columns.to_vec(), Vec::new());

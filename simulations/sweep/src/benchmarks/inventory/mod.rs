@@ -1,5 +1,5 @@
-//! The inventory benchmark, which predicts from the description of a federal agency's AI use case whether it affects
-//! rights or safety.
+//! The inventory benchmark, which predicts from the description of a federal agency's AI use case whether the use case
+//! affects people's rights or safety.
 //!
 //! It runs the sweep `scenarios/public/inventory.toml`: federated adapters on a sentence encoder, with pooled and
 //! single-agency baselines. The user supplies the encoder and its tokenizer.
@@ -31,7 +31,7 @@ pub const TABLE: &str = "inventory.md";
 
 /// Name of the plot.
 const PLOT: &str = "language-inventory.svg";
-/// The folder of the raw file.
+/// Name of the folder that holds the inventory as it was downloaded.
 const FOLDER: &str = "federal_ai_inventory";
 
 /// The options of `simulate inventory`.
@@ -106,15 +106,16 @@ pub fn run(
     let (rows, count) = (results::rows(&runs), job.agencies.len());
     let TableStatistics { rows: (train, test), positive, .. } = prepared;
     let table = format!(
-        "{}{count} agencies, {train} descriptions to train on ({} affect rights or safety), {test} held out ({}). \
-         Always predicting \"no\" is correct for {:.1} % of these.\n",
+        "{}{count} agencies, {train} descriptions to train on ({} affect rights or safety), {test} held out ({} do). \
+         Always predicting \"no\" is correct for {:.1} % of the held-out descriptions.\n",
         results::markdown(&rows, &runs),
         positive.0,
         positive.1,
         100.0 - 100.0 * positive.1 as f64 / test.max(1) as f64
     );
     let mut cells = built_in::runs_to_json(&runs, &cells);
-    // Insert `with_offsets` as null where it is absent, that is, where each agency has its own model.
+    // Insert `with_offsets` as null where it is absent, that is, where each agency has its own model. The key holds a
+    // run's metrics with per-agency logit offsets.
     cells.iter_mut().for_each(|cell| cell["with_offsets"] = cell["with_offsets"].clone());
     let document = json!({
         "agencies": count, "rows": [train, test], "positive": positive, "validation": options.validation, "cells": cells,

@@ -9,7 +9,7 @@ use super::multiline::{LineShape, TextRule};
 /// this many.
 const ROWS_PER_TOLERATED_LOSS: u64 = 1000;
 
-/// The number of lost rows, and the line of the first.
+/// The number of lost rows, and the line number of the first lost row.
 type LostRows = (u64, u64);
 
 /// Statistics on how well each rule fits a file, collected while it is read as RFC 4180.
@@ -23,7 +23,8 @@ pub(super) struct Evidence {
     max_row_like_lines: u64,
     /// Whether quotation marks in multi-line cells are escaped with a backslash.
     pub(super) backslashes: bool,
-    /// Whether some cell is quoted needlessly. A writer that does so quotes every text.
+    /// Whether some cell is quoted needlessly. If so, the program that wrote the file is assumed to quote every text
+    /// cell.
     quotes_all: bool,
     /// The rows that each of the 15 candidate rules would lose, excluding rows without a quoted cell.
     lost: [LostRows; 15],
@@ -81,7 +82,7 @@ impl Evidence {
     }
 
     /// Returns the rule that loses the fewest rows, and its losses. A rule under which no row affects how others are
-    /// read is preferred even if it loses a few more.
+    /// read is preferred as long as it loses at most one row in `ROWS_PER_TOLERATED_LOSS`.
     pub(super) fn best_rule(&self) -> (TextRule, LostRows) {
         let (lines, rows, backslashes) =
             (self.max_text_lines, Some(self.max_row_like_lines), self.backslashes);
@@ -104,7 +105,8 @@ impl Evidence {
             .or_else(|| best_safe_rule(false))
             .or_else(|| best_safe_rule(true))
             .or_else(|| {
-                // Rows without a quoted cell may be added later, so the fallback excludes the rules that require one.
+                // Rows without a quoted cell may be added to the file later, so the fallback excludes the rules that
+                // require a quoted cell.
                 rules.iter().filter(|(rule, _)| !rule.quoted).min_by_key(lost_count)
             });
         best.copied().unwrap_or((TextRule::default_for_width(0), (0, 0)))

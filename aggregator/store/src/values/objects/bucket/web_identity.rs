@@ -1,7 +1,7 @@
 //! Temporary credentials by `AssumeRoleWithWebIdentity` of the AWS Security Token Service (STS), version 2011-06-15.
 //!
-//! `object_store`'s own provider sends the token in the query string, where logs keep it, and cannot be told that the
-//! bucket has refused its credentials.
+//! The credential provider of the `object_store` crate is not used. It sends the token in the query string, which ends
+//! up in logs, and it cannot be told to discard credentials that the bucket has refused.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

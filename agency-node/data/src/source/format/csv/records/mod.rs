@@ -61,7 +61,8 @@ pub(crate) struct RecordReader<R> {
 }
 
 /// Returns whether this many row-like lines in one quoted cell indicate a stray or missing quotation mark. The
-/// thresholds allow for sentences with one comma and for short lists.
+/// thresholds are high because real text can look like rows: the lines of a short list can, and in a table of two
+/// columns so does every line with one comma.
 fn suggests_stray_quote(rows: u64, width: usize) -> bool {
     match width {
         0 | 1 => false,
@@ -134,8 +135,8 @@ impl<R: Read> RecordReader<R> {
         Ok(())
     }
 
-    /// Returns the row format for the fast path, or `None` if it cannot be used, as when every record is needed for
-    /// dialect detection.
+    /// Returns the row format for the fast path, which reads buffered rows without calling `next`, or `None` if the
+    /// fast path cannot be used, as when every record is needed for dialect detection.
     pub(super) fn fast_path_format(&self) -> Option<RowFormat> {
         let quoted = match self.multiline {
             MultilineMode::Detect(_) => return None,

@@ -70,7 +70,8 @@ impl<R: Read> RecordReader<R> {
 
     /// Returns whether the quotation mark that seems to close a cell on this line in fact opens a cell that begins with
     /// a line break, which means that the earlier opening mark is stray. This is the case if a valid multi-line record
-    /// starts at this line and its last line could not start a row. That never happens in a valid file.
+    /// starts at this line and that record's last line could not start a row. In a valid file, the result is always
+    /// `false`.
     fn begins_own_record(&mut self, line: Range<usize>, escape: Escape) -> io::Result<bool> {
         let mut scratch = Record::default();
         let Some(last) = self.multiline_record(line, escape, &mut scratch)? else {
