@@ -125,7 +125,8 @@ impl RawSession {
         let mut refused = None;
         loop {
             match self.receive() {
-                // Skip other frames, which the aggregator may have sent before it decided to end the session.
+                // Keep only the `Refused` frame. The aggregator may have sent other frames before it decided to end the
+                // session.
                 Received::Frame(ToNode::Refused(frame)) => refused = Some(frame),
                 Received::Frame(_) => {}
                 Received::Ended(words) => match refused {

@@ -1,8 +1,8 @@
 //! Reads TOML into a type through the JSON deserializer.
 //!
 //! serde compiles a type's derived code once for each format that reads it. Large types that are also transmitted as
-//! JSON, such as a job, are therefore read through this module, so that only one copy exists. JSON has no infinity and
-//! no NaN, so these are refused.
+//! JSON, such as a job, are therefore read through this module, so that the binary contains only one copy of that code.
+//! JSON has no infinity and no NaN, so these are refused.
 
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;

@@ -18,8 +18,8 @@ const FRACTION_BITS: usize = 256;
 /// Precision of floating-point numbers, in bits.
 const PRECISION: usize = 320;
 
-/// `P(X <= -k)` in units of 2^-128, rounded down, for k = K, K-1, ..., 1 (ascending probability);
-/// K is the last k for which that is not 0. By symmetry this determines the distribution. `weights` are
+/// `P(X <= -k)` in units of 2^-128, rounded down, for k = K, K-1, ..., 1 (ascending probability); K is the largest k
+/// for which the rounded value is not 0. By symmetry this determines the distribution. `weights` are
 /// `P(X = k) / P(X = 0)` in units of 2^-256 for k = 1, 2, ...
 pub(super) fn lower_tail(weights: &[UBig]) -> Vec<u128> {
     let sum: UBig = weights.iter().sum();
@@ -71,7 +71,7 @@ fn to_fixed_point(v: Float) -> UBig {
     }
 }
 
-/// `exp(-1 / (factor sigma^2))` in units of 2^-256, rounded down; sigma is taken exactly.
+/// `exp(-1 / (factor sigma^2))` in units of 2^-256, rounded down; `sigma` is converted from f64 without rounding.
 fn exp_minus_inverse(sigma: f64, factor: u32) -> UBig {
     let sigma = float(sigma);
     let variance = &sigma * &sigma * with_precision(Float::from(factor));
@@ -114,7 +114,8 @@ mod tests {
     fn thresholds_increase_and_stay_below_one_half() {
         for sigma in [0.5, 1.0, 7.3, 150.0] {
             let table = table(sigma);
-            // In the outermost tail several values may share a threshold: then they never occur.
+            // In the outermost tail adjacent thresholds may be equal. The noise value whose probability is their
+            // difference is then never drawn.
             assert!(table.windows(2).all(|w| w[0] < w[1] || (w[0] == w[1] && w[0] < 1000)));
             assert!(table.last().is_some_and(|t| *t < 1 << 127));
             // exp(-13^2 / 2) is above 2^-128, so a full table reaches further than 12.9 sigma.

@@ -1,4 +1,4 @@
-//! Tests of signed releases: the output of verification, and acceptance by each format's reference validator.
+//! Tests of signed model releases: the output of verification, and acceptance by each format's reference validator.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

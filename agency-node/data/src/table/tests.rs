@@ -90,7 +90,7 @@ fn bytes_that_are_not_utf8_are_refused_where_they_are_read_and_ignored_elsewhere
 #[test]
 fn bounds_with_zero_or_infinite_range_are_rejected() {
     let mut spec = spec();
-    // The first two bounds are equal after `log1p`, and the difference of the second two overflows.
+    // In the first pair, `min` and `max` are equal after `log1p`. In the second pair, `max - min` overflows.
     for (min, max) in [(1e16, 1e16 + 2.0), (-f64::MAX, f64::MAX)] {
         let transform = if min > 0.0 { Transform::Log1p } else { Transform::Identity };
         spec.features[0] = FeatureSpec::numeric("age", min, max, transform);

@@ -1,4 +1,5 @@
-//! An upper bound on the epsilon that a study's jobs have committed, under the terms of the dataset's account.
+//! An upper bound on the epsilon that a study's jobs have committed (spent or reserved), computed with the delta and
+//! the other accounting parameters of the dataset's account.
 //!
 //! A study (a data access request) states its own epsilon limit. This module identifies a study by its hash, and
 //! accounts for a project in the same way under its [key](project_key).
@@ -50,7 +51,8 @@ impl BudgetLedger {
         Some(account.limit.epsilon_at(&account.committed_by(study)))
     }
 
-    /// Returns a study's committed epsilon including a new job, or `None` if the job is already open or closed.
+    /// Returns a study's committed epsilon including a new job, or `None` if the job is not new (the account lists it
+    /// as open or closed).
     pub fn study_epsilon_with_job(
         &self,
         dataset: &str,
@@ -73,8 +75,8 @@ impl BudgetAccount {
     }
 
     /// Returns an upper bound on what each study has committed since an earlier state of this account. If
-    /// `reservations_counted` is set, the result excludes that state's closed jobs and open reservations; otherwise it
-    /// excludes only its closed jobs.
+    /// `reservations_counted` is set, both the charges of the closed jobs in `earlier` and the open reservations in
+    /// `earlier` are subtracted; otherwise only those charges are subtracted.
     pub(super) fn studies_since(
         &self,
         earlier: Option<&Self>,

@@ -67,8 +67,8 @@ impl Node {
     }
 
     /// Reopens the node once the disk is writable again, if the disk caused `error`. Only in-memory state is lost, as
-    /// after a power cut. It also waits for a usable policy, as a session does. Returns `None` if the node is stopped
-    /// first.
+    /// after a power cut. If an unusable policy file caused `error`, waits until the policy is usable instead. Returns
+    /// `None` if the node is stopped first.
     ///
     /// # Errors
     /// Returns `error` if neither the disk nor the policy caused it.
@@ -85,8 +85,8 @@ impl Node {
         Self::wait_and_reopen(settings, (Some(storage), error), outage, metrics_and_stop).await
     }
 
-    /// Reopens the node after a command has released the directory. It waits for the disk and policy as
-    /// [`Self::recover`] does, since no shutdown was requested.
+    /// Reopens the node after a command has released its lock on the data directory. It waits for the disk and policy
+    /// as [`Self::recover`] does, since no shutdown was requested.
     ///
     /// # Errors
     /// Returns any other failure to open the node.
@@ -159,7 +159,8 @@ async fn close(storage: &mut Option<Storage>) {
     }
 }
 
-/// Builds the engine from the stored state. Resumes training jobs, and ends queries and the jobs of withdrawn datasets.
+/// Builds the engine from the stored state. Ends every interrupted query and every job on a withdrawn dataset, and
+/// resumes the remaining training jobs.
 async fn restore_engine(
     dir: &DataDir,
     config: &Config,
@@ -207,7 +208,7 @@ async fn restore_engine(
             // Keep running if a job cannot be resumed, because exiting would silently remove the agency from the
             // federation.
             tracing::error!(
-                "{error}. The node runs without this job and refuses others until it is resolved: fix the problem \
+                "{error}. The node runs without this job and refuses new training jobs. Either fix the problem \
                  above and restart the node, or end the job here permanently with `agency-node job abandon \
                  --data-dir {} {hash}`",
                 quoted(dir.path())

@@ -1,9 +1,9 @@
 //! The reference trainer: fully connected networks in plain Rust.
 //!
 //! It defines what other trainers must compute, and trains every fully connected network at nodes and in simulations.
-//! The forward and backward passes run in f32, and the sums over records in f64. A row's result is bitwise independent
-//! of its position and of other rows. Results do not depend on the thread count either: threads split the microbatches
-//! to compute gradients, and split the coordinates to sum them.
+//! The forward and backward passes run in f32, and the sums over records in f64. A record's result is bitwise
+//! independent of its position in the batch and of the other records. Results do not depend on the thread count either:
+//! threads split the microbatches to compute gradients, and split the coordinates to sum the gradients.
 
 mod descent;
 mod images;

@@ -119,7 +119,7 @@ struct Connection {
     /// The child process. It is `None` in tests, where a thread serves the socket.
     child: Option<Child>,
     stream: UnixStream,
-    /// The program exits when this socket closes, so it never outlives this process.
+    /// The trainer process exits when this socket closes, so it never outlives its parent.
     _liveness: Option<UnixStream>,
     info: TrainerStatus,
 }

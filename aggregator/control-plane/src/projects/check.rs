@@ -1,5 +1,5 @@
-//! Checks jobs and studies against their project before any agency is asked. Agencies repeat these checks, except for
-//! membership.
+//! Checks jobs and studies against their project before any agency is asked. Agencies repeat these checks, except the
+//! check that the submitter is a member of the project.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,8 @@ use super::{ProjectStatus, status};
 use crate::error::OperationError;
 use crate::view::{HiddenDatasets, View};
 
-/// Checks a job against its project, or against hidden datasets if it has none. Returns notes for the submitter.
+/// Checks a job against its project. For a job without a project, checks that its dataset is not hidden from the
+/// submitter. Returns notes for the submitter.
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for a project or a dataset that the submitter does not see, [`OperationError::Refused`]
@@ -107,8 +108,8 @@ async fn covering_project(
     Ok(status)
 }
 
-/// Returns the agencies with a visible copy of the dataset, or `None` if nothing is hidden from the viewer. Naming a
-/// hidden dataset gives the same error as naming a nonexistent one.
+/// Returns the agencies whose dataset of this name the viewer can see, or `None` if nothing is hidden from the viewer.
+/// Naming a hidden dataset gives the same error as naming a nonexistent one.
 async fn visible_holders(
     view: &View,
     dataset: &str,

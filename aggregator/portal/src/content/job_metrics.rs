@@ -24,8 +24,8 @@ pub struct JobMetrics {
     pub spent: Vec<f64>,
     /// The evaluation results.
     pub evaluations: Vec<EvaluationPoint>,
-    /// Warnings about columns without a measurable variance, counts that may have been truncated, and rounds that left
-    /// the model unchanged.
+    /// Warnings about columns without a measurable variance, counts that may have been clamped to the maximum that one
+    /// agency can contribute, and rounds that left the model unchanged.
     pub remarks: BTreeSet<String>,
     /// The number of sums to which each agency has contributed.
     pub rounds_by_agency: BTreeMap<String, u32>,

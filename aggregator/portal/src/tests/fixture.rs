@@ -1,4 +1,4 @@
-//! Test fixtures: agencies with `flights`, an answered query and a study.
+//! Test fixtures: agencies that offer the dataset `flights`; an answered query; and a study.
 
 use serde_json::json;
 use tributary_control_plane::query::{Noise, PreparedQuery};
@@ -40,7 +40,7 @@ pub(super) async fn offer(store: &Store, agency: &str, card: (Vec<u8>, [u8; 64])
     assert!(store.put_card(agency, "flights", &hash, &card).await.unwrap());
 }
 
-/// Enrols five more agencies with the same columns, and marks all six as connected.
+/// Enrols five more agencies whose `flights` datasets have the same columns, and marks them and `nih` as connected.
 pub(super) async fn enrol_other_agencies(store: &Store) {
     for (agency, i) in OTHER_AGENCIES.into_iter().zip(2_u8..) {
         store.put_token(&[i; 32], agency, 100).await.unwrap();

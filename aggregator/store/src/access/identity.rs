@@ -110,8 +110,8 @@ impl Store {
     }
 }
 
-/// Stores another certificate for an enrolled member, unless the certificate that it renews is revoked, its key was
-/// used before, or the member has too many valid certificates.
+/// Stores another certificate for an enrolled member, unless the certificate that it renews is revoked, the new
+/// certificate's key was used before, or the member has too many valid certificates.
 pub(crate) async fn renew(
     tx: &mut Transaction,
     certificate: &NewCertificate,

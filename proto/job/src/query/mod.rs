@@ -42,7 +42,8 @@ pub use tributary_dp::Grid;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct QuerySpec {
-    /// The columns that the query reads, with their types. Parts extracted from dates have names of their own.
+    /// The columns that the query reads, with their types. A part extracted from a date column, such as the year, is a
+    /// separate entry with its own name.
     pub columns: BTreeMap<String, Column>,
     /// The `WHERE` condition; all rows if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -52,13 +53,13 @@ pub struct QuerySpec {
     pub groups: Vec<Key>,
     /// The tables of sums computed within each group.
     pub tables: Vec<Tally>,
-    /// The output columns, and their filtering and order.
+    /// The output columns, and the filter (`HAVING`) and sort order (`ORDER BY`) of the answer's rows.
     pub answer: Selection,
     /// The privacy unit: a person with all their rows or, if absent, a single row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<Person>,
-    /// Standard deviation of the noise that honest agencies add, divided by the sensitivity. Only an analysis may have
-    /// 0, for exact sums.
+    /// Standard deviation of the noise that honest agencies add, divided by the sensitivity. It may be 0, which gives
+    /// exact sums, only if `analysis` is set.
     pub noise_multiplier: f64,
     /// The statistical analysis that takes the place of `groups`, `tables` and `answer`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

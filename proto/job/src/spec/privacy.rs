@@ -120,8 +120,8 @@ pub struct PrivacySpec {
     pub sampling_rate: f64,
     /// Noise multiplier of the one statistics round (means and variances). Each attempt the round may take
     /// (`max_attempts`) is charged in advance. By default it is derived from `epsilon`, so that the round takes at most
-    /// 8 % of the job's budget, and is at least 20; in a job without `epsilon` it is 20. The first round of trees takes
-    /// about a tenth of the budget.
+    /// 8 % of the job's budget, and is at least 20; in a job without `epsilon` it is 20. For boosted trees, the
+    /// statistics round takes about a tenth of the budget.
     #[serde(default = "default_statistics_noise")]
     #[schemars(default = "not_given")]
     pub statistics_noise_multiplier: f64,
@@ -191,7 +191,7 @@ impl PrivacySpec {
         errors.check(self.adaptive_clip.as_ref().map_or(Ok(()), |clip| clip.validate(self.mode)));
         if let Some(compact) = self.compact {
             let text =
-                "saves bytes at the cost of more noise, but mode \"none\" has no noise: remove it";
+                "saves bytes at the cost of more noise, but mode \"none\" has no noise: remove `compact`";
             errors.require(self.mode.is_private(), "privacy.compact", text);
             let is_in_range = (0.25..=100.0).contains(&compact.resolution);
             errors.require(
@@ -226,7 +226,7 @@ impl PrivacySpec {
 impl AdaptiveClip {
     fn validate(&self, mode: PrivacyMode) -> Result<(), SpecError> {
         let field = |name: &str| format!("privacy.adaptive_clip.{name}");
-        let problem = "mode \"none\" has no clip norm to adapt: remove it";
+        let problem = "mode \"none\" has no clip norm to adapt: remove `adaptive_clip`";
         require(mode.is_private(), "privacy.adaptive_clip", problem)?;
         let mut errors = Mistakes::default();
         let quantile = self.quantile > 0.0 && self.quantile < 1.0;

@@ -1,7 +1,7 @@
-//! A model's lineage: its datasets, their rounds, their terms of use and their approvals.
+//! A model's lineage: its datasets, the rounds to which they contributed, their terms of use and their approvals.
 //!
-//! All provenance documents are generated from this value. It is built from signed inputs: the manifest, the certified
-//! rounds and the agencies' source statements.
+//! All provenance documents are generated from a `Lineage`, which is built from signed inputs: the manifest, the
+//! certified rounds and the agencies' source statements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
@@ -54,7 +54,7 @@ pub struct DatasetUse {
     pub agency: String,
     /// The dataset's name.
     pub dataset: String,
-    /// The dataset's declared records.
+    /// The dataset's rounded, public record count.
     pub declared_records: u64,
     /// Number of the model's rounds in which the agency was a survivor. If 0, the dataset is not in the model.
     pub rounds: u32,

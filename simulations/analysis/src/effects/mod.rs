@@ -2,8 +2,8 @@
 //!
 //! Importance is permutation importance (Breiman 2001, "Random forests", section 10), and an effect is a partial
 //! dependence (Friedman 2001, "Greedy function approximation", section 8.2). Both are computed on a local table, and
-//! describe the model rather than causes. This module uses a trainer and its inputs, and is independent of rounds and
-//! reports.
+//! describe the model's behaviour, not causal relations in the data. This module uses a trainer and its inputs, and is
+//! independent of rounds and reports.
 
 mod column;
 mod predictor;
@@ -79,13 +79,14 @@ pub struct Curve {
     pub points: Vec<Point>,
 }
 
-/// The mean predictions when every row is given the same value.
+/// The mean predictions when the curve's column is set to `value` in every sampled row.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Point {
     /// The value.
     pub value: Value,
-    /// The mean of each of [`Effects::answers`], in the unit of the label.
+    /// The mean of each of [`Effects::answers`], over the sampled rows: a probability or, for a numeric label, a value
+    /// in the label's unit.
     pub means: Vec<f64>,
 }
 

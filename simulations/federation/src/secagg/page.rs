@@ -1,4 +1,5 @@
-//! Formats a calculation for users, and explains what the aggregator can and cannot learn with its settings.
+//! Formats the result of the secure aggregation calculator for users, and explains what the aggregator can and cannot
+//! learn under the chosen settings.
 
 use std::fmt;
 
@@ -29,7 +30,7 @@ impl Calculation {
                 ("signatures of a quorum", self.quorum.to_string()),
                 ("shares to reconstruct a seed", format!("{} of {share_holders}", self.shamir_t)),
                 ("unmasking a sum needs at least", format!("{} of {nodes} agencies", self.u_min)),
-                ("a lane takes values up to", format!("{} from every agency", self.max_value)),
+                ("a lane takes values up to", format!("{} per agency", self.max_value)),
             ]),
             Section::new("Tolerated dropouts").paragraph(format!(
                 "{tolerated_dropouts} of the {cohort} agencies invited to a round may drop out at any point; one \
@@ -52,7 +53,7 @@ impl Calculation {
             Section::new("Computation of a round on one core of this machine, masks only").facts([
                 ("an agency masks its vector in", format_seconds(times.node_masking)),
                 ("the aggregator unmasks a sum in", format_seconds(times.unmasking)),
-                ("with the expected dropouts in", format_seconds(times.unmasking_with_dropouts)),
+                ("or, with expected dropouts, in", format_seconds(times.unmasking_with_dropouts)),
             ]),
         ]
     }

@@ -35,15 +35,18 @@ pub struct Findings {
     pub dialect: Option<CsvDialect>,
     /// Other detected properties of the file's structure.
     pub structure: Structure,
-    /// The types of the columns in which a change of notation would alter how cells are read.
+    /// The types of the columns, such as those of numbers or dates, whose cells would be read differently if the file's
+    /// notation (for example the decimal mark) changed.
     pub types: BTreeMap<String, ColumnType>,
     /// Columns whose entry in `types` comes from the file's schema.
     pub typed: BTreeSet<String>,
-    /// Whether rows have more keys than a survey tracks, and an untracked one has a cell that a format would affect.
+    /// Whether rows have more keys than a survey tracks, and an untracked key has a cell whose value depends on the
+    /// column format.
     pub has_untracked_columns: bool,
     /// Columns of integers too large for floating point to represent exactly.
     pub long_numbers: Vec<String>,
-    /// The count and first line of rows whose multi-line cells cannot be distinguished from other rows.
+    /// CSV rows with a multi-line cell whose lines cannot be distinguished from separate rows, as (number of such rows,
+    /// line number of the first).
     pub misread_multiline_rows: Option<(u64, u64)>,
     /// The number of rows with text that is not UTF-8, and the line of the first.
     pub non_utf8_rows: Option<(u64, u64)>,
@@ -65,7 +68,7 @@ pub struct Ambiguity {
     pub asks_for_setting: bool,
     /// The problem, as a phrase that follows the column's name.
     pub problem: String,
-    /// TOML for the column's `[written]` section, with the likelier value.
+    /// TOML for the column's `[written]` section, which gives `setting` its likelier value.
     pub line: String,
 }
 
@@ -80,7 +83,7 @@ pub enum Setting {
     FirstYear,
     /// Whether `t` and `f` are booleans.
     Truth,
-    /// Whether the cells are numbers or codes.
+    /// Whether the cells are numbers, or codes that must be read as text.
     Type,
 }
 

@@ -24,8 +24,8 @@ use super::row::{Cell, Defect, Row};
 use super::{Notes, Table};
 use crate::error::DataError;
 
-/// Maximum number of keys that are tracked in a format without fixed columns. Some programs use data values as JSON
-/// keys, so the number of keys can grow with the number of rows.
+/// Maximum number of keys (field names) that are tracked in a file format without fixed columns. Some programs use data
+/// values as JSON keys, so the number of keys can grow with the number of rows.
 pub(crate) const MAX_KEYS: usize = 10_000;
 
 /// Selects all usable columns, skipping those with a duplicate name or an unsupported type.
@@ -127,8 +127,7 @@ impl ColumnSurvey {
         Ok(())
     }
 
-    /// Whether the decimal mark of one of the columns that `is_selected` selects depends on columns outside of this
-    /// survey.
+    /// Whether the decimal mark of any column that `is_selected` selects depends on columns outside of this survey.
     pub fn needs_other_columns(&self, is_selected: impl Fn(&str) -> bool) -> bool {
         let mut selected =
             self.columns.iter().zip(&self.names).filter(|(_, name)| is_selected(name));

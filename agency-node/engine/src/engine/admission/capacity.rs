@@ -10,8 +10,8 @@ use super::deferral::Deferral;
 use crate::engine::Engine;
 use crate::policy::{Refusal, resources};
 
-/// Returns the name under which a blocking job is reported. A project's job is not named, because the waiting job's
-/// submitter may be outside the project.
+/// Returns the name under which a job in progress appears in the refusal of another job. A project's job is not named,
+/// because the waiting job's submitter may be outside the project.
 pub(crate) fn public_job_name(job: &Job) -> &str {
     if job.spec().project.is_some() { "(of a project)" } else { &job.spec().name }
 }
@@ -61,8 +61,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Replaces a refusal by `Busy` if it may be due to the budget of a dataset, study or project on which another
-    /// training job may have a reservation. The unused part of that reservation is freed when the other job ends.
+    /// Replaces a refusal by `Busy` if the cause may be that another training job has reserved part of the privacy
+    /// budget of the dataset, study or project. The unused part of that reservation is freed when the other job ends.
     ///
     /// The decision depends only on the refusal code and the manifests, so it reveals neither which datasets share a
     /// privacy budget nor the cause behind the code.

@@ -2,7 +2,8 @@
 //!
 //! The offer includes the earlier job's manifest and the certificate of its state, which are verified first. The state
 //! follows in chunks before the first round and is then persisted. A node that disconnects or crashes during the
-//! transfer receives it again, and joins no round until then. This module does no file I/O.
+//! transfer receives the state again, and joins no round until the whole state has arrived. This module does no file
+//! I/O.
 
 use tributary_job::{Manifest, Predecessor, StartError};
 use tributary_wire::session::{JobOffer, ReportCode, StateChunk};

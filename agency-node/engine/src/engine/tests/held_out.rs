@@ -1,4 +1,5 @@
-//! Tests that a held-out record is never trained on: a job that relies on the split ends if its table changes.
+//! Tests that a held-out record is never trained on: a job whose privacy cost relies on the split into training and
+//! held-out records ends if its table changes.
 
 use tributary_job::JobSpec;
 use tributary_wire::session::{FromNode, JobDecision, JobReply, RefusalCode};

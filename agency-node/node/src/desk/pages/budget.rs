@@ -66,7 +66,7 @@ fn budget_summary(status: &BudgetStatus, year: Option<f64>) -> Markup {
     let epsilon = |epsilon: f64| format!("{epsilon:.3}");
     html! {
         p.note {
-            "In epsilon at delta " (format!("{:e}", status.delta)) " for each " (status.unit.to_string())
+            "All figures are epsilon at delta " (format!("{:e}", status.delta)) " for each " (status.unit.to_string())
             ", over all jobs."
         }
         (facts(&[

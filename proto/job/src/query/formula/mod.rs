@@ -13,7 +13,7 @@ use super::tally::{Layout, Measure, Moments, TableLayout, Tally};
 pub enum Formula {
     /// A constant.
     Number(f64),
-    /// The group's label for the key with this index.
+    /// The group's label for the `GROUP BY` key with this index.
     Group(u32),
     /// Number of rows (or of persons).
     Rows {
@@ -120,7 +120,7 @@ pub enum Operator {
 
 /// A formula with its sums resolved to vector indices. `n` counts the rows in which the columns are present, and
 /// `product` is the index of the sum of the two columns' products. For a quantile, `at` is the level, and `shift` is
-/// the index of the -1 or 1 that moves it to an end of its band (see `value`).
+/// the index of the -1 or 1 that moves the quantile to the lower or upper end of its histogram band (see `value`).
 #[derive(Debug)]
 pub(super) enum CompiledFormula<'a> {
     Number(f64),
@@ -137,18 +137,20 @@ pub(super) enum CompiledFormula<'a> {
     Combined(Box<CompiledFormula<'a>>, Operator, Box<CompiledFormula<'a>>),
 }
 
-/// A row count: the `cells` sums starting at `from`, optionally plus one sum and minus another.
+/// A row count: the total of `sums[from..from + cells]`, plus `sums[plus]` and minus `sums[minus]` where these indices
+/// are set, all divided by `weight`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Count {
     from: usize,
     cells: usize,
     plus: Option<usize>,
     minus: Option<usize>,
-    /// The weight of one row or person.
+    /// The amount that one row or person adds to the total.
     weight: f64,
 }
 
-/// The sums of a column scaled to `[-1, 1]`, with the midpoint and half-width of its bounds.
+/// The indices of the sums of a column whose values were scaled to `[-1, 1]` as `(value - middle) / half`. `middle` and
+/// `half` are the midpoint and half-width of the column's bounds.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ScaledColumn {
     sum: usize,

@@ -7,7 +7,7 @@ use object_store::Error;
 use crate::failure_cause::FailureCause;
 use crate::values::objects::Failure;
 
-const ACCESS_ADVICE: &str = "Check that the bucket exists, and that the access key may read, write, list and delete in it. If its policy demands \
+const ACCESS_ADVICE: &str = "Check that the bucket exists, and that the access key may read, write, list and delete objects. If the bucket's policy demands \
  encryption, set `objects_encryption` or `objects_kms_key` under [store]";
 
 /// A failure whose text includes the remedy.
@@ -79,7 +79,7 @@ pub(super) fn classify_failure(error: Error) -> Failure {
             (FailureCause::Refused, format!("{source}. {ACCESS_ADVICE}"))
         }
         error => {
-            let advice = "Check its server, and `objects_endpoint`, `objects_region` and `objects_ca` under [store]";
+            let advice = "Check the S3 server, and `objects_endpoint`, `objects_region` and `objects_ca` under [store]";
             (FailureCause::Unreachable, format!("{error}. {advice}"))
         }
     }

@@ -1,9 +1,9 @@
 //! The vectors of a benchmark round, and the conversion between parameters and lanes (integers modulo `2^bits`) that
 //! all parties use.
 //!
-//! A node contributes the global model plus its own step, which alternates between 0.005 and 0.015 per parameter (0.01
-//! on average). The next model is the mean of the contributions. The aggregator can therefore compute the exact mean
-//! before rounding, and check the rounded sum against the nodes' checksums.
+//! A node contributes the global model plus its own step, which alternates between 0.005 and 0.015 from one parameter
+//! to the next (0.01 on average). The next model is the mean of the contributions. The aggregator can therefore compute
+//! the exact mean before rounding, and check the rounded sum against the nodes' checksums.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ use tributary_secagg::{CHUNK_LANES, LaneBits, Lanes, PackedSum};
 use crate::federation::RoundSize;
 use crate::usage::CpuTime;
 
-/// Number of vector coordinates that a node reports.
+/// Number of vector coordinates that a node reports in `Checksums::samples`.
 const SAMPLES: usize = 64;
 /// Number of parameters per vectorised group.
 const GROUP: usize = 8;
