@@ -61,7 +61,8 @@ fn parallel_tasks_give_the_same_results_as_one_run() {
     let file = scenario(dir.path(), MODES);
     let [single_process_out, parallel_out] = ["alone", "shared"].map(|name| dir.path().join(name));
     let table = run(&file, &single_process_out, None).unwrap();
-    // Both tasks start at once and need the same tables. The last to finish writes the results; both may do so.
+    // Both tasks start at once and need the same input tables. The last to finish writes the results; if they finish
+    // together, both may write them.
     let reported = std::thread::scope(|scope| {
         let task = |task| {
             let (file, parallel_out) = (&file, &parallel_out);

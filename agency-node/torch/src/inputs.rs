@@ -89,7 +89,8 @@ impl Inputs {
         self.bad.contains(&true)
     }
 
-    /// Returns rows `start..end` as one tensor per column, padded to `rows` rows that do not affect the loss.
+    /// Returns rows `start..end` as one tensor per column, padded to `rows` rows. The padding rows do not affect the
+    /// loss.
     ///
     /// # Errors
     /// A failure of libtorch.

@@ -215,7 +215,7 @@ pub(crate) fn unsupported_message(expr: &Expr) -> String {
         Expr::Wildcard(_) | Expr::QualifiedWildcard(..) => {
             "*: single rows are never shown. Use COUNT(*), or AVG of a column"
         }
-        _ => "this expression is not supported: see the guide for the supported SQL",
+        _ => "this expression is not supported: docs/researchers/questions.md lists the supported SQL",
     };
     text.to_owned()
 }
@@ -361,7 +361,7 @@ fn parse_quantile_level(
         Some(level) => Ok(level),
         None => refuse(
             location,
-            format!("{name} needs a fraction between 0 and 1, as in {name}(0.9 ...)"),
+            format!("{name} needs a fraction between 0 and 1, such as 0.9 for the 90th percentile"),
         ),
     }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// One lock for each `name` passed to `run_on_thread`, held while work with that name runs. A thread can outlive the
-/// task that started it, so a later task must wait for it.
+/// task that started it, so a later task must wait for that thread.
 static LOCKS_BY_NAME: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>> =
     Mutex::new(BTreeMap::new());
 

@@ -19,14 +19,16 @@ pub use tau::discrete_sum_tau;
 
 use crate::error::DpError;
 
-/// Quantisation steps per root-mean-square coordinate of a clipped contribution in wide (default) encoding. With
-/// `scale = 100 sqrt(d) / clip_norm`, rounding adds 1 % to the sensitivity.
+/// Number of quantisation steps in `clip_norm / sqrt(d)`, the root-mean-square coordinate of a clipped contribution
+/// with `d` coordinates, in wide (default) encoding. With `scale = 100 sqrt(d) / clip_norm`, rounding adds 1 % to the
+/// sensitivity.
 pub(crate) const RESOLUTION: f64 = 100.0;
 
 /// Largest absolute value of a sum in signed 32-bit lanes.
 pub(crate) const LANE_LIMIT: f64 = 2_147_483_647.0;
 
-/// Smallest useful clamp: sixteen times the root-mean-square coordinate of one clipped contribution.
+/// Smallest useful clamp, in quantisation steps: sixteen times the root-mean-square coordinate of one clipped
+/// contribution.
 pub(crate) const MIN_CLAMP: i64 = 1600;
 
 /// Returns an error for the first `(field, stated, derived)` whose numbers differ.

@@ -99,8 +99,8 @@ fn node_rejects_neighbours_chosen_by_the_aggregator() {
     assert_blames(state.on_peers(peers), AGGREGATOR, expected_text);
 }
 
-/// One node is shown a different roll. Its coin is valid only for that roll, and no other node shares the transcript of
-/// its encapsulations.
+/// One node is shown a different roll. The aggregator rejects the coin that this node reveals for that roll, and the
+/// node rejects the coin list of the full roll.
 #[test]
 fn inconsistent_hello_lists_are_detected() {
     let mut setup = Setup::new(ring_thresholds());

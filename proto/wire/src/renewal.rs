@@ -12,7 +12,7 @@ pub struct Renew {
 /// The aggregator's reply to a renewal request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Renewed {
-    /// The new certificate chain, leaf first.
+    /// The new certificate chain, leaf first. `None` if the request asked only for the CAs.
     pub certificate_chain_pem: Option<String>,
     /// The authorities to trust from now on.
     pub ca_pem: String,

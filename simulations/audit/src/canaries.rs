@@ -104,7 +104,8 @@ fn guesses_on_each_side(canaries: usize, mu: f64, delta: f64, significance: f64)
 
 /// Returns the expected fraction of included canaries among the top `share` of scores.
 fn accuracy(share: f64, mu: f64) -> f64 {
-    // Returns the fraction of all canaries that score above `threshold`, and the fraction of those that are included.
+    // Returns the fraction of all canaries that score above `threshold`, and the fraction of included canaries among
+    // these high scorers.
     let above = |threshold: f64| {
         let (excluded_tail, included_tail) = (normal_cdf(-threshold), normal_cdf(mu - threshold));
         (

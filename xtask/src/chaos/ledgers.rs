@@ -1,5 +1,5 @@
 //! Checks an agency's budget ledger against the job log: every contribution to a certified sum was charged exactly
-//! once, and no impossible attempt was charged.
+//! once, and nothing was charged for an attempt that cannot have run.
 
 use std::collections::BTreeMap;
 

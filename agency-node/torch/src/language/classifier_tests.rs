@@ -1,4 +1,5 @@
-//! Tests of text classifiers: adapters on a synthetic base model, incompatible base models, and fully trained encoders.
+//! Tests of text classifiers: adapters on a synthetic base model, incompatible base models, and encoders in which all
+//! parameters are trained.
 
 use std::collections::HashMap;
 use std::num::NonZeroUsize;
@@ -174,7 +175,8 @@ fn last_block_adapter_gradients_match_the_fully_adapted_model() {
         ClassifierTrainer::new(&all_blocks_model, CONTEXT, 1, &assets).unwrap();
     let mut last_block_trainer =
         ClassifierTrainer::new(&last_block_model, CONTEXT, 1, &assets).unwrap();
-    // The first block's adapters are zero, as at initialisation; all others are non-zero.
+    // The first block's adapters keep their initial values, at which they have no effect. All other parameters are
+    // perturbed.
     let layout = all_blocks_model.layout(CONTEXT, 1);
     let first_block_parameters = layout.total() - last_block_trainer.dimension();
     // An adapter has `rank * (inputs + outputs)` parameters. The query layer maps 8 values to 8, and the down

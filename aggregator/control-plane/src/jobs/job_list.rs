@@ -36,7 +36,7 @@ pub struct JobFilter {
     pub dataset: String,
     /// One of [`STATES`].
     pub state: String,
-    /// The submitter: a name, or role and name.
+    /// The submitter: a name (`ada`), or role and name (`researcher/ada`).
     pub by: String,
     /// Whether to include retired jobs.
     pub retired: bool,
@@ -127,8 +127,8 @@ pub async fn list_jobs(view: &View) -> Result<Vec<ListedJob>, StoreError> {
         }
     }
     let mut jobs = view.job_summaries().await?;
-    // Recompute empty topics. A stored topic is never replaced, but a job file that could not be parsed when it was
-    // stored may be readable after a software update.
+    // Recompute empty topics. A stored topic is never replaced, but a job file that could not be parsed when its topic
+    // was stored may be readable after a software update.
     let without_dataset = jobs.iter_mut().filter(|job| job.topic.dataset.is_empty());
     for job in without_dataset.take(TOPIC_BATCH_SIZE as usize) {
         if let Some(row) = store.job(&job.id).await? {

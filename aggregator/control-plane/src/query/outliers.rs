@@ -5,8 +5,9 @@ use tributary_job::catalogue::DatasetCard;
 
 use super::columns::bounds;
 
-/// Bounds may exceed the median bounds by this multiple of the median bounds' range. If most agencies measure a column
-/// in minutes, that admits a card in seconds, but not one in milliseconds.
+/// With `low` and `high` the medians of the cards' minima and maxima, a card's bounds may lie up to this multiple of
+/// `high - low` outside `low..=high`. If most agencies measure a column in minutes, that admits a card in seconds, but
+/// not one in milliseconds.
 const MAX_RANGE_FACTOR: f64 = 100.0;
 
 /// Each column's name with its lowest and highest acceptable bound.

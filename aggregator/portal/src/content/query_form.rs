@@ -25,7 +25,7 @@ use tributary_store::JobState;
 use crate::request::error::{FieldError, PortalError};
 use crate::request::visitor::Visitor;
 
-/// Serialises submissions, so that after a double click the second request finds the first one's job.
+/// Admits one submission at a time, so that after a double click the second request finds the first one's job.
 static SUBMISSIONS: Semaphore = Semaphore::const_new(1);
 
 /// The raw fields of the query form.
@@ -42,7 +42,8 @@ pub struct QueryForm {
     pub person: String,
     /// The study's hash or a prefix of it, or [`ANY_STUDY`] to select a covering study.
     pub study: String,
-    /// The query's project, or `none`. If empty, the user's only matching project is used.
+    /// The name of the query's project, or the word `none` for no project. If empty, `choose_project` looks for the
+    /// user's project that covers the dataset and agencies.
     pub project: String,
 }
 
@@ -197,8 +198,8 @@ impl<'a> Backend<'a> {
         Self { visitor, view: visitor.view() }
     }
 
-    /// Checks the job against its project and study before it is submitted, so that a form can show their errors beside
-    /// its fields.
+    /// Checks the job against its project and study before it is submitted, so that a form can show an error beside the
+    /// field that caused it.
     async fn check_access(&self, spec: &JobSpec) -> Result<(), PortalError> {
         let submitter = self.visitor.require_member()?.0.to_string();
         let operations: Vec<Operation> =

@@ -29,7 +29,8 @@ pub struct StudyForm {
     pub epsilon: String,
     /// The end date, as `YYYY-MM-DD`.
     pub until: String,
-    /// The study's project, or `none`. If empty, the user's only matching project is used.
+    /// The name of the study's project, or the word `none` for no project. If empty, `choose_project` looks for the
+    /// user's project that covers the dataset and agencies.
     pub project: String,
 }
 

@@ -37,7 +37,8 @@ impl Store {
         tx.commit().await
     }
 
-    /// Consumes a link and returns its member, unless it is unknown or expired at `now`. Exactly one caller succeeds.
+    /// Consumes a link and returns its member, unless the link is unknown or expired at `now`. If several callers
+    /// present the same valid link, exactly one succeeds.
     pub async fn take_link(
         &self,
         secret_hash: &[u8; 32],

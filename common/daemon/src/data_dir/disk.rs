@@ -64,7 +64,7 @@ impl fmt::Display for DiskProblem {
             ),
             DiskCause::Denied => write!(
                 f,
-                "this user may not write into {folder}: run the command as the user who owns it, or change the folder's \
+                "this user may not write into {folder}: run the command as the user who owns that folder, or change the folder's \
                  owner"
             ),
         }

@@ -6,7 +6,8 @@
 use super::CountTable;
 use super::grid::Grid;
 
-/// Significance threshold of a count, in standard deviations of the noise. One empty cell in 30,000 exceeds it.
+/// Significance threshold of a count, in standard deviations of the noise. Noise alone exceeds the threshold in one of
+/// 30,000 empty cells.
 pub(super) const SIGNIFICANCE: f64 = 4.0;
 
 /// The lengths of runs of neighbouring cells that are tested together, which finds thin tails.
@@ -36,6 +37,7 @@ pub(super) fn estimate(
     }
     let mut totals: Vec<f64> =
         cells.iter().map(|cell| if cell.is_significant() { cell.count } else { 0.0 }).collect();
+    // The last cell counts the rows whose value is missing.
     let present = cells.split_last().map_or(&[][..], |(_missing, present)| present);
     if matches!(grid, Grid::Ranges(_)) {
         keep_significant_runs(present, &mut totals);

@@ -1,6 +1,7 @@
 //! Default time intervals for time-to-event models.
 
-/// Quantiles of the event times that become interval ends. The few latest events are left out.
+/// Quantiles of the event times that become interval ends. The last is 0.98, so that the latest 2 % of the events do
+/// not stretch the last interval.
 const QUANTILES: [f64; 10] = [0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 0.98];
 
 /// Returns interval ends at quantiles of the unsorted event times. Empty if no event has a positive time.
@@ -19,7 +20,7 @@ pub fn intervals_up_to(max_duration: f64) -> Vec<f64> {
     round_and_dedup(ends.filter(|end| end.is_finite() && *end > 0.0))
 }
 
-/// Rounds the ends up to two significant digits and removes duplicates.
+/// Rounds each end upwards, keeping two significant digits, and removes duplicates.
 fn round_and_dedup(ends: impl Iterator<Item = f64>) -> Vec<f64> {
     let mut ends: Vec<f64> = ends.map(round_up).collect();
     ends.dedup();

@@ -23,7 +23,7 @@ pub enum Bins {
     Confidence,
     /// Numeric targets of a custom network: one bin, with a loss but no accuracy.
     Numbers,
-    /// Numeric or count labels. Each record's weight of 1 is split over two bins; see
+    /// Numeric or count labels. Each record's weight of 1 is split over four counts (two bins of two counts each); see
     /// [`regression_contribution`](super::regression_contribution).
     Regression {
         /// Whether the label is a count.
@@ -53,8 +53,9 @@ impl Bins {
         }
     }
 
-    /// Returns the actual number of bins for a job that requests `bins`. Log-odds binning doubles it, to keep the
-    /// average resolution of probability bins. Without noise, more bins cost nothing.
+    /// Returns the actual number of bins for a job that requests `bins`. Log-odds binning doubles `bins`, to keep the
+    /// average resolution of probability bins. Without noise, more bins cost no accuracy, so log-odds binning uses
+    /// `NOISELESS_BINS`.
     pub(super) fn count(self, bins: u32, private: bool) -> u32 {
         match self {
             Self::LogOdds if private => bins * 2,

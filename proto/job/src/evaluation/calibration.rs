@@ -1,8 +1,8 @@
 //! Calibration: how a model's predictions compare with the outcomes, and its loss with that of a constant prediction.
 //!
-//! This file holds the metrics and the thresholds for warnings. They are measured from the sum of an evaluation round
-//! (`calibration_sum.rs`) or, in simulations, on a test table. They are only reported, and are not an input to any
-//! round.
+//! This file holds the metrics and the thresholds for warnings. The metrics are computed from the sum of an evaluation
+//! round (`calibration_sum.rs`) or, in simulations, on a test table. They are only reported, and are not an input to
+//! any round.
 
 use serde::{Deserialize, Serialize};
 
@@ -51,7 +51,7 @@ pub struct Comparison {
     pub predicted: f64,
     /// Observed rate, or mean of the label.
     pub observed: f64,
-    /// The 95 % bound on the gap for a calibrated model, covering sampling, noise and binning.
+    /// The 95 % bound on `|predicted - observed|` for a calibrated model, covering sampling, noise and binning.
     pub margin: f64,
 }
 
@@ -63,7 +63,8 @@ pub struct Mean {
     pub outcome: String,
     /// The outcome's mean prediction and observed mean.
     pub overall: Comparison,
-    /// Whether the mean prediction and the observed mean differ by more than 15 % and by more than chance explains.
+    /// Whether the mean prediction and the observed mean differ by more than 15 % of the `scale` passed to `Mean::new`,
+    /// and by more than chance explains.
     pub is_biased: bool,
 }
 
@@ -123,8 +124,9 @@ impl Comparison {
 }
 
 impl Mean {
-    /// Tests a mean for bias, correcting for `outcomes` simultaneous comparisons. The tolerated gap is a fraction of
-    /// `scale`.
+    /// Tests a mean for bias, correcting for `outcomes` simultaneous comparisons. A gap of up to
+    /// `MEAN_TOLERANCE * scale` is always tolerated. `scale` is the outcome's typical magnitude, such as the standard
+    /// deviation of a numeric label.
     #[must_use]
     pub fn new(outcome: String, overall: Comparison, scale: f64, outcomes: u32) -> Self {
         let margin_factor = z_score(outcomes.saturating_mul(FALSE_ALARM_DIVISOR)) / z_score(1);

@@ -19,8 +19,8 @@ impl QuerySpec {
 
     /// Describes a query, with one line per table of sums and a final line on what leaves the agency.
     ///
-    /// The text is for data stewards, and all but its last line becomes the description in the signed manifest, so that
-    /// wording is fixed. "Taken to lie in" means clamped.
+    /// The text is for data stewards, and all but its last line becomes the description in the signed manifest, so the
+    /// wording of those lines is fixed. "Taken to lie in" means clamped.
     pub fn describe_query(&self) -> Vec<String> {
         let rows = match &self.filter {
             Some(filter) => format!("rows where {}", self.describe_condition(filter)),

@@ -17,7 +17,8 @@ pub enum Kernel {
     AesNi,
     /// aarch64: the ARMv8 cryptographic extension.
     Armv8Ce,
-    /// The cryptographic library's AES-CTR. It runs on every machine, and is the only kernel used in FIPS mode.
+    /// The AES-CTR of the cryptographic module, AWS-LC. It runs on every machine, and is the only kernel used in FIPS
+    /// mode.
     Module,
     /// The constant-time `aes` and `ctr` crates, which run on every machine.
     Portable,

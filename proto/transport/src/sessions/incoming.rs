@@ -65,8 +65,8 @@ impl NodeFrames {
 
     /// Waits for more bytes; false if none will come.
     async fn receive(&mut self) -> Result<bool, Status> {
-        // Drop the previous chunk first: even when it is empty, it references the connection's read buffer and
-        // prevents its reuse.
+        // Drop the previous chunk first: even when it is empty, it references the connection's read buffer and prevents
+        // that buffer's reuse.
         self.arrived = Bytes::new();
         match poll_fn(|context| Pin::new(&mut self.body).poll_frame(context)).await {
             Some(Ok(frame)) => {

@@ -1,6 +1,7 @@
 //! Defences against poisoning that work without inspecting any single agency's vector.
 //!
-//! They use only sums, each of which would be a separate secure aggregation. This module is independent of the attacks.
+//! They use only sums. In a real federation, each sum would be a separate secure aggregation. This module is
+//! independent of the attacks.
 
 use serde::Deserialize;
 use tributary_job::JobSpec;
@@ -124,7 +125,7 @@ impl Defence {
             return match (mode, local) {
                 (PrivacyMode::None, Some(_)) => Ok(()),
                 (PrivacyMode::None, None) => Err(
-                    "defence: \"bounded-norm\" is for a job with [training.local]: without it clip_norm bounds one \
+                    "defence: \"bounded-norm\" is for a job with [training.local]: without that section, clip_norm bounds one \
                      record's gradient, not an agency's update"
                         .into(),
                 ),

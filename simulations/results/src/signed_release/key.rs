@@ -1,5 +1,5 @@
-//! Verifies the key that signed a release. The job's aggregator certifies it with the key that the agencies have
-//! pinned.
+//! Verifies the key that signed a release. The job's aggregator certifies this release key by signing it with the
+//! aggregator's own key, which the agencies have pinned.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +22,8 @@ struct SignedKey {
 }
 
 /// Verifies a release's key against the aggregator's key, which is `given` by the user (hex or fingerprint) or `known`
-/// from the job's manifest. Returns the outcome as a message, which asks the user to compare the key manually if none
-/// was given.
+/// from the job's manifest. Returns the outcome as a message, which asks the user to compare a key's hash manually if
+/// `given` is `None`.
 ///
 /// # Errors
 /// If the key is not certified by that aggregator. The message names the file and the problem.
@@ -36,7 +36,7 @@ pub fn check(
     let manual_check_advice = || {
         let hash = files.get(KEY).map(|pem| sha256(pem)).unwrap_or_default();
         format!(
-            "{KEY} with SHA-256 {hash}: compare it with the aggregator's, or give --aggregator-key"
+            "{KEY} with SHA-256 {hash}: compare it with the hash of the aggregator's release key, or give --aggregator-key"
         )
     };
     let text = match files.get(SIGNED_KEY) {
@@ -75,7 +75,7 @@ pub fn check(
     Ok(match given {
         Some(_) => format!("signed by the aggregator {fingerprint}"),
         None => format!(
-            "signed by the aggregator {fingerprint}: compare that with what agencies have pinned"
+            "signed by the aggregator {fingerprint}: compare that fingerprint with the one that agencies have pinned"
         ),
     })
 }

@@ -25,7 +25,7 @@ pub fn check(
     verdict: &mut Verdict,
 ) -> Result<Option<VerifyingKey>, SimulationError> {
     let (mut aggregator, mut verified_jobs) = (None, BTreeSet::new());
-    // Replay one run at a time, because each final state is larger than the model.
+    // Replay one run at a time, to limit memory use: each run's final state is larger than the model.
     for run in request.evidence {
         let run = RunDir::find(run)?;
         let shown = run.root().display();
@@ -116,7 +116,7 @@ fn recompute(
     }
     let agencies_without_source = agencies_without_statement(replayed, &sources(run, replayed)?);
     if !agencies_without_source.is_empty() {
-        let text = "their software is older, or their source statements were omitted; in that case they are in their audit logs";
+        let text = "their software is older, or their source statements were omitted; an omitted statement is in its agency's audit log";
         verdict.record_check(
             "sources",
             format!("missing for {}: {text}", agencies_without_source.join(", ")),

@@ -75,7 +75,7 @@ impl Linear {
         Ok(())
     }
 
-    /// Maps `[B, ..., in]` to `[B, ..., out]`.
+    /// Maps `[B, ..., in]` to `[B, ..., out]`, where `B` is the batch size.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.

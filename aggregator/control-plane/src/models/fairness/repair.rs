@@ -1,5 +1,5 @@
-//! Writes a repair job for a model that failed its fairness gate. With `[repair]`, training omits records until the
-//! label is equally frequent in all groups.
+//! Writes a repair job for a model that failed its fairness gate. With `[repair]`, training omits records so that the
+//! positive label is equally frequent in all groups.
 //!
 //! The method is reweighing (Kamiran and Calders 2012, "Data preprocessing techniques for classification without
 //! discrimination", section 5). It uses only published counts and reads no records. This module is independent of the
@@ -42,7 +42,7 @@ pub fn write_repair_job(id: &str, file: &str, results: &Fairness) -> anyhow::Res
     let is_already_repaired = spec.repair.as_ref().is_some_and(|repair| repair.by == *group_column);
     ensure!(
         !is_already_repaired,
-        "job {id} already left records out by {group_column}, and would leave out the same ones again: the remaining gap has \
+        "job {id} already left records out by {group_column}, and another repair would leave out the same records: the remaining gap has \
          other causes"
     );
     let repair = keep_rates(figures)?;
@@ -50,7 +50,7 @@ pub fn write_repair_job(id: &str, file: &str, results: &Fairness) -> anyhow::Res
     // Sanitise the column name, because a newline in it would end the TOML comment.
     let replaced_repair_warning = spec.repair.as_ref().map(|old| {
         format!(
-            "\n# ATTENTION: job {id} left records out by {}, and this one no longer does: a job can do so by only one column.",
+            "\n# ATTENTION: job {id} left records out by {}, and this one no longer does: [repair] takes only one column.",
             printable(&old.by)
         )
     });
@@ -84,7 +84,7 @@ fn first_failing_column(gate_result: &GateResult) -> Option<&GroupFigures> {
 /// scaled so that the largest is 1.
 fn keep_rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
     let group_column = figures.column.clone();
-    // The last entry counts the records outside all of the job's groups. They are all kept.
+    // The last entry counts the records outside all of the job's groups. Training keeps all of those records.
     let (ungrouped_records, groups) = match figures.groups.split_last() {
         Some((last, groups)) if last.name == OTHER => (last.records.max(0.0), groups),
         _ => bail!("the job has no group counts for {group_column}"),

@@ -24,8 +24,9 @@ const DEFAULT_BUDGET: Budget = Budget { epsilon: 4.0, delta: 1e-6, remaining: No
 /// delta also exceeds it at the smaller deltas that agencies use in practice.
 const LENIENT_BUDGET: Budget = Budget { delta: 1e-4, ..DEFAULT_BUDGET };
 
-/// Relative tolerance of a predicted privacy cost: an agency's budget may have been lowered, or the job may get an
-/// older manifest version.
+/// A refusal counts as certain only if the predicted privacy cost exceeds the limit by more than this fraction. The
+/// prediction is inexact because an agency's budget may have been lowered, or the job may get an older manifest
+/// version.
 const TOLERANCE: f64 = 1e-3;
 
 /// The limit on the total epsilon of all jobs of a study or a project.
@@ -193,7 +194,7 @@ fn over_allowance(
         return None;
     }
     let min_epsilon = pricer.total(budget.unwrap_or(LENIENT_BUDGET), lower_bound, *limit)?.epsilon;
-    let subject = if estimate > 0.0 { "its jobs with this one count" } else { "this job counts" };
+    let subject = if estimate > 0.0 { "its earlier jobs plus this one count" } else { "this job counts" };
     let text = format!("{name} allows epsilon {limit}, and {subject} as about {epsilon:.3}");
     Some(Finding::too_costly(&text, min_epsilon > limit * (1.0 + TOLERANCE), factor))
 }

@@ -1,5 +1,5 @@
 //! Computes all statistics of a Table 1 (the summary of a study population by group) from the published sum, in long
-//! format: one entry for each column, level and group.
+//! format: one entry for each dataset column, level (category of that column) and group.
 
 use std::f64::consts::SQRT_2;
 
@@ -14,10 +14,10 @@ use crate::descriptive::display::round_float_error;
 use crate::descriptive::groups::{GroupName, group_names, level_names};
 use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS, Totals};
 
-/// The level that collects the values missing from a column's public list.
+/// The level that collects the values that are not in a column's public list of categories.
 const OTHER_LEVEL: &str = "(other)";
 
-/// A column of the table: all records, or one group.
+/// A column of the printed Table 1: all records, or one group.
 pub(super) struct Group {
     pub(super) name: GroupName,
     /// The number of records; `None` if it is indistinguishable from noise.

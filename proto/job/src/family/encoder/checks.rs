@@ -25,8 +25,8 @@ impl Encoder {
                 return Err(SpecError::new("model.lora", problem));
             }
             (None, Some(_)) => {
-                let problem = "is missing: adapters need the model that they adapt; leave out both to \
-                               train all of an encoder";
+                let problem = "is missing: adapters need the model that they adapt; or leave out model.lora as well to \
+                               train all of the encoder's parameters";
                 return Err(SpecError::new("model.base", problem));
             }
         }
@@ -70,7 +70,7 @@ impl Encoder {
             }
             (false, Some(_)) => refuse(
                 "model.masking",
-                "masked tokens are predicted only without a label: leave one of the two out",
+                "masked tokens are predicted only without a label: leave out model.masking or data.label",
             ),
             _ => Ok(()),
         }

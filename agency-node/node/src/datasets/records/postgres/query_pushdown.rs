@@ -32,7 +32,8 @@ const STREAMING_PLAN_NODES: [&str; 11] = [
     "CTE Scan",
 ];
 
-/// An open connection that runs pushdown statements over the agency's query.
+/// An open connection that runs pushdown statements over the agency's query, which is the `SELECT` that defines the
+/// dataset.
 pub(super) struct PushdownSession {
     query: Query,
     /// The agency's query without its terminating semicolon, so that it can be a subquery.
@@ -46,7 +47,8 @@ impl PushdownSession {
         let text = without_terminator(config.query.trim()).to_owned();
         let uses_indexes = config.questions == Some(PushdownMode::Indexed);
         let mut session = Self { query: Query::connect(config)?, agency_sql: text, uses_indexes };
-        // In other encodings a cell may not convert to UTF-8, and the error would reveal that its row matched.
+        // In other encodings a cell may not convert to UTF-8, and the error would reveal that the cell's row matched
+        // the researcher's filter.
         let encoding_check = "SELECT current_setting('server_encoding') IN ('UTF8', 'LATIN1')";
         session.uses_indexes = uses_indexes && session.is_true(encoding_check.to_owned())?;
         Ok(session)

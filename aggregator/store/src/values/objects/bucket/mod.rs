@@ -36,7 +36,7 @@ pub struct BucketAccess {
     pub region: String,
     /// A PEM file with certificate authorities to trust in addition to the system's.
     pub authorities: Option<PathBuf>,
-    /// The source of its credentials.
+    /// The source of the credentials for the bucket.
     pub credentials: CredentialSource,
     /// The server-side encryption to request for each write. `None` selects the bucket's default.
     pub encryption: Option<Encryption>,

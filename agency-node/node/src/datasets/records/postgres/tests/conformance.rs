@@ -6,7 +6,8 @@ use tributary_job::query::{Grid, Person, Tally};
 use super::randomised::{CaseGenerator, MidpointRng};
 use super::server::Server;
 
-/// Number of queries per mapping and pushdown mode. `TRIBUTARY_DRAWN_QUESTIONS` raises it.
+/// Number of queries per mapping and pushdown mode. The environment variable `TRIBUTARY_DRAWN_QUESTIONS` overrides this
+/// number.
 const QUERIES_PER_CASE: usize = 40;
 
 /// Mappings, with the columns that they add.
