@@ -16,7 +16,8 @@ Exit codes:
   2  the command line is wrong
   3  evidence was refused: changed, incomplete or of another job";
 
-/// A heading, and its commands with their summaries. Lines are not wrapped, so they fit into 80 columns.
+/// A heading, and its commands with their summaries. Lines are not wrapped, so each must be short enough for 80
+/// columns.
 type Section = (&'static str, &'static [(&'static str, &'static str)]);
 
 const SECTIONS: &[Section] = &[

@@ -17,7 +17,7 @@ const UNCALIBRATED_NOISE: f64 = 20.0;
 pub struct AnalysisQuery<'a> {
     /// The command's own options.
     pub request: &'a dyn Request,
-    /// The shared options.
+    /// The options that all analysis commands have, such as `--epsilon` and `--where`.
     pub options: &'a Options,
     condition: Option<ParsedQuery>,
     named_columns: Option<Vec<String>>,
@@ -180,7 +180,8 @@ fn check_compatible_definitions(
             Ok(())
         }
         _ => bail!(
-            "--where and the analysis would parse {name} differently: compare it only with its listed values, or with whole days"
+            "--where and the analysis would parse {name} differently: in --where, compare a text column only with its \
+             listed values, and a date column only with whole days"
         ),
     }
 }

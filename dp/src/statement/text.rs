@@ -43,7 +43,7 @@ impl Claims {
 }
 
 impl ReleaseClaim {
-    /// Returns the release's kind and the units that it uses.
+    /// Returns the release's kind. If the release uses only some of the privacy units, a suffix says which.
     pub fn name(&self) -> String {
         format!("{}{}", self.kind, promises::part(self.part))
     }

@@ -1,4 +1,5 @@
-//! Joins a flight with the previous hour's weather and its aircraft, and derives its label and split.
+//! Joins a flight with its aircraft and with the weather in the hour before departure, and derives the flight's label
+//! and split.
 
 use std::collections::HashMap;
 

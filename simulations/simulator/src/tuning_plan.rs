@@ -1,4 +1,5 @@
-//! Estimates the resources for fine-tuning a pretrained language model, and whether its signal exceeds the noise.
+//! Estimates the resources for fine-tuning a pretrained language model, and whether the gradients can outweigh the
+//! privacy noise.
 
 use serde::Serialize;
 use tributary_job::{JobSpec, Plan};
@@ -22,12 +23,12 @@ const MIN_PASSES: f64 = 0.5;
 pub struct TuningPlan {
     /// How often each record is read, on average.
     pub passes: f64,
-    /// Memory in bytes that the libtorch trainer needs for the base model and one thread's activations; absent if it
-    /// cannot train the model.
+    /// Memory in bytes that the libtorch trainer needs for the base model and one thread's activations; `None` if the
+    /// libtorch trainer cannot train the model.
     pub memory_bytes: Option<u64>,
     /// Device memory in bytes that the transformers trainer needs at the precisions `full`, `mixed` and `4bit`.
     pub transformers_memory_bytes: [u64; 3],
-    /// Processor seconds of a round at the largest agency, if every record fills the context.
+    /// Processor seconds of a round at the largest agency, if every record has the maximum number of tokens.
     pub core_seconds_per_round: f64,
     /// The L2 norm of a round's noise divided by that of the largest possible average gradient; absent in mode `none`.
     pub noise_to_signal: Option<f64>,
@@ -37,7 +38,8 @@ pub struct TuningPlan {
 
 impl TuningPlan {
     /// Computes the estimates. `noise` is the standard deviation of each coordinate of a round's average gradient.
-    /// Returns `None` for other models, and for local training, which reads all records in every round.
+    /// Returns `None` for a model without a pretrained base, and for a job with `training.local`, which reads all
+    /// records in every round.
     pub fn new(spec: &JobSpec, plan: &Plan, declared: &[u64], noise: Option<f64>) -> Option<Self> {
         let footprint = |precision| {
             Footprint::new((&spec.model, &spec.data), &Compute { precision, ..Compute::default() })

@@ -1,4 +1,5 @@
-//! The dependency graph from `cargo metadata`. This module is independent of the rules.
+//! The dependency graph from `cargo metadata`. This module is independent of the architecture rules that are checked
+//! against the graph.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
@@ -34,7 +35,7 @@ struct Package {
 struct Dependency {
     name: String,
     rename: Option<String>,
-    /// `dev`, `build` or none.
+    /// `"dev"`, `"build"`, or `None` for a normal dependency.
     kind: Option<String>,
     optional: bool,
 }

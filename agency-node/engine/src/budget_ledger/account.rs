@@ -1,7 +1,7 @@
 //! A privacy budget account: its limit, its spending and its open jobs.
 //!
 //! Spending is tracked both in Renyi DP and in Gaussian DP. A grant holds the terms of a job's reservation, and
-//! `UNPRICED` is the Gaussian DP cost of spending that has no bound under that method.
+//! `UNPRICED` is the Gaussian DP cost of spending that has no Gaussian DP bound.
 //!
 //! This module only applies ledger entries in order. It is independent of the hash chain, signatures and the clock.
 
@@ -67,11 +67,12 @@ impl BudgetAccount {
         self.open.values().map(Reservation::reserved).fold(self.settled, Spent::plus)
     }
 
-    /// Like [`Self::charged`], but omits the charges of an open job in `jobs` if they cannot be subtracted from that
-    /// job's later total to bound the releases in between. Absorbing another ledger then counts such a job in full. In
-    /// Gaussian DP, all of `jobs` are omitted. In Renyi DP, a job is omitted only if it is charged the maximum of its
-    /// costs on two disjoint parts of the data: the more expensive part may change later, so the difference between two
-    /// totals bounds neither part.
+    /// Like [`Self::charged`], but omits the charges of some open jobs in `jobs`. When another ledger is absorbed, its
+    /// new spending is computed as its total minus this result. For some jobs, `later total - earlier total` does not
+    /// bound the cost of the releases in between; omitting such a job here makes its whole later total count as new. In
+    /// Gaussian DP, every open job in `jobs` is omitted. In Renyi DP, a job is omitted only if it is charged the
+    /// maximum of its costs on two disjoint parts of the data: the more expensive part may change later, so the
+    /// difference between two totals bounds neither part.
     pub(super) fn charged_without(&self, jobs: &BTreeSet<String>) -> Spent {
         let sum = |is_included: &dyn Fn(&String, &Reservation) -> bool| {
             let open = self.open.iter().filter(|(job, open)| is_included(job, open));
@@ -160,9 +161,11 @@ impl BudgetAccount {
         }
     }
 
-    /// Returns whether Gaussian accounting covers all open jobs with one more release. Reservations may exceed a limit
-    /// that was lowered later, or that absorbed spending has consumed. A single open job may then continue until its
-    /// charges reach the limit. Several may not, because they would compete for the remainder.
+    /// Returns whether the spending is within the Gaussian DP limit. Several open jobs count with their full
+    /// reservations; a single open job counts with its charges plus `additional`, the cost of its next release.
+    /// Reservations may exceed a limit that was lowered later, or that absorbed spending has consumed. A single open
+    /// job may then continue until its charges reach the limit. Several open jobs may not, because they would compete
+    /// for the remainder.
     fn gaussian_accounting_covers(&self, additional: Spent) -> bool {
         let total =
             if self.open.len() > 1 { self.committed() } else { self.charged().plus(additional) };
@@ -262,7 +265,7 @@ impl BudgetAccount {
         Ok(())
     }
 
-    /// Adds another ledger's spending, even if it exceeds the limit. No further job fits in that case.
+    /// Adds another ledger's spending, even if it exceeds the limit. If the limit is exceeded, no further job fits.
     pub(super) fn absorb(
         &mut self,
         spent: Spent,

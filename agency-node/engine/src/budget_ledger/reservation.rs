@@ -1,7 +1,7 @@
 //! One job's reservation in a privacy budget account, and its charges so far.
 //!
-//! This module uses only the job's grant, which lists the number and cost of its releases. It is independent of other
-//! jobs and of the account's limit.
+//! This module uses only the job's grant, which lists the number and cost of the job's releases. The module is
+//! independent of other jobs and of the account's limit.
 
 use std::collections::BTreeMap;
 
@@ -91,8 +91,8 @@ impl Reservation {
         self.round_attempts(round).next().is_some()
     }
 
-    /// Returns a release's cost at the account's order: the granted price in a static plan, or its own cost in an
-    /// adaptive plan.
+    /// Returns a release's cost at the account's Renyi order: the grant's cost per release of this `kind` in a static
+    /// plan, or `release_rdp` in an adaptive plan.
     pub(super) fn price(
         &self,
         job: &str,

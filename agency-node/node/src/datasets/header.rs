@@ -1,6 +1,6 @@
-//! Checks that a replaced table still has the columns that its mapping and card name. It reads only the header, or the
-//! first rows if there is none, so it is cheap enough for every command and every page of the stewards' web interface.
-//! It is independent of jobs.
+//! Checks that a dataset's file, which may have been replaced since registration, still has the columns named in its
+//! mapping and card. The check reads only the header, or the first rows if there is no header, so it is cheap enough
+//! for every command and every page of the stewards' web interface. It is independent of jobs.
 
 use std::fs::File;
 use std::path::Path;
@@ -78,7 +78,7 @@ pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
     ))
 }
 
-/// Reports the columns that have no cell in any of the first rows.
+/// Reports the columns whose value is missing in all of the first `FIRST_ROWS` rows.
 fn empty_columns_problem(table: &mut dyn Table, columns: &[String]) -> Option<String> {
     let (mut row, mut rows, mut seen) = (Row::default(), 0, vec![false; columns.len()]);
     while rows < FIRST_ROWS && !seen.iter().all(|seen| *seen) && table.next(&mut row).ok()? {

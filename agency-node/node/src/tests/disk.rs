@@ -1,5 +1,5 @@
-//! A simulated machine that can crash at any moment, with a disk that loses unsynced data and the daemon's real output
-//! processing.
+//! A simulated machine that can crash at any moment, losing unsynced data. It executes the engine's outputs with the
+//! daemon's real code.
 //!
 //! A driver is the closure that passes a frame to the engine and executes the engine's outputs: writes and sends.
 
@@ -37,7 +37,8 @@ pub(super) struct Disk {
     just_restarted: bool,
     /// Frames that were sent without a durable charge.
     pub(super) uncharged_frames: Vec<String>,
-    /// Contexts of the vectors that were at least partly sent, each with the vector's hash if the upload completed.
+    /// The attempts' context hashes for the masked vectors that were at least partly sent, each with the vector's hash
+    /// if the upload completed.
     pub(super) sent_vectors: Vec<(String, Option<String>)>,
     /// Whether the connection is closed before the next upload.
     pub(super) drops_next_upload: bool,

@@ -21,7 +21,7 @@ pub enum Target {
     Classes(usize),
     /// A number; the score is the prediction.
     Number,
-    /// A count, or a survival time treated as a count of at most one. The score is the log of the expected count.
+    /// A count, or a survival outcome treated as a count of 0 or 1 events. The score is the log of the expected count.
     Count,
 }
 
@@ -47,8 +47,8 @@ impl Target {
         }
     }
 
-    /// Returns the best constant scores. A pseudo-count of 0.5 per label keeps them finite. `exposure` is the total
-    /// exposure of a count target.
+    /// Returns the best constant scores. Adding 0.5 to each class's record count, or to the sum of count labels, keeps
+    /// the scores finite. `exposure` is the total exposure of a count target.
     pub(super) fn base_scores(self, labels: &[f32], exposure: f64) -> Vec<f32> {
         let sum = || labels.iter().copied().map(f64::from).sum::<f64>();
         let count =

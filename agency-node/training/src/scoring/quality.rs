@@ -26,8 +26,8 @@ const UNITS_PER_GROUP: usize = 4096;
 ///
 /// The more similar a unit's predictions are, the larger its vector's norm, and the more clipping reduces its weight.
 /// With `average_per_unit`, a unit contributes the mean of its records, which is never clipped, so all units have equal
-/// weight. For the same noise, the averaged sum is only a half to a quarter as large as the clipped one, so averaging
-/// is better only with very many held-out units (a test below compares the errors).
+/// weight. Both sums get the same noise, but the sum of means is only a quarter to a half as large as the sum of
+/// clipped vectors, so averaging is better only with very many held-out units (a test below compares the errors).
 ///
 /// A record contributes zeros if its prediction is not finite or its label is not a class.
 ///
@@ -180,8 +180,8 @@ fn add_record(row: &[f32], label: f32, bins: (Bins, usize), out: &mut [f64]) {
 }
 
 /// Returns the index of a record's bin count, and its loss divided by [`LOSS_CAP`]. The second half of the counts is
-/// for positive records or, with several classes, for correct predictions. Returns `None` for an invalid prediction or
-/// label.
+/// for positive records or, for a multiclass model, for correct predictions. Returns `None` for an invalid prediction
+/// or label.
 fn coordinate_and_loss(
     row: &[f32],
     label: f32,
@@ -310,7 +310,8 @@ mod tests {
     }
 
     /// Estimates the root-mean-square error of the measured accuracy at a noise multiplier of 8. People whose records
-    /// have similar predictions are classified correctly more often, but clipping reduces their weight.
+    /// have similar predictions are classified correctly more often than other people, but clipping reduces their
+    /// weight.
     #[test]
     fn per_person_averaging_beats_clipping_only_on_large_holdouts() {
         const BIN_COUNT: usize = 40;

@@ -8,7 +8,7 @@ use tributary_store::{Job, Store, StoreError, Topic};
 
 use crate::error::OperationError;
 
-/// The purpose that lists show for a damaged job, whose specification cannot be parsed.
+/// The text that job lists show as the purpose of a damaged job, whose specification cannot be parsed.
 const UNKNOWN_PURPOSE: &str = "unknown: the stored job cannot be read";
 
 /// A job from the store. It dereferences to its row.

@@ -173,9 +173,9 @@ impl Hub {
         Self { submitted, ..self }
     }
 
-    /// Runs until every sender is dropped or `stop` resolves. Running attempts then have `drain` to finish, and no new
-    /// one starts. State is always durable, so only unfinished attempts are lost. All work waits while the disk rejects
-    /// writes.
+    /// Runs until every sender is dropped or `stop` resolves. After `stop` resolves, running attempts may continue for
+    /// at most the duration `drain`, and no new attempt starts. State is always durable, so only unfinished attempts
+    /// are lost. All work waits while the disk rejects writes.
     ///
     /// # Errors
     /// If the whole database is damaged, or shutdown is requested while the disk rejects writes.
@@ -244,7 +244,8 @@ impl Hub {
         self.check_disk().await;
         // Studies are offered before the jobs that name them.
         self.offer_studies().await;
-        // Store ledger heads before sessions move, so that the next process has them.
+        // Store ledger heads before sessions move to another process of the cluster, so that the other process can read
+        // the heads.
         self.store_ledger_heads().await;
         self.store_presence().await;
         self.check_queue().await?;
@@ -272,7 +273,8 @@ impl Hub {
     /// Checks that the disk is writable, even when idle, so that the aggregator reports readiness only if it can serve
     /// a job.
     async fn check_disk(&mut self) {
-        // A stalled writer reports the problem itself. Check again on the first tick after it recovers.
+        // A stalled writer reports the problem itself. Check the disk again on the first tick after the writer
+        // recovers.
         if self.writer.is_stalled() {
             self.last_disk_check = None;
             return;

@@ -54,7 +54,7 @@ impl Store {
         map_rows(&rows, |(agency, text)| Ok(StoredSource { agency, text }))
     }
 
-    /// Stores a dataset's first withdrawal and returns whether it is new.
+    /// Stores a withdrawal unless the dataset already has one. Returns whether this call stored it.
     pub async fn put_withdrawal(&self, withdrawal: &StoredWithdrawal) -> Result<bool, StoreError> {
         let insert =
             "INSERT INTO withdrawal (agency, dataset, at, signature) VALUES ($1, $2, $3, $4)
@@ -80,7 +80,7 @@ impl Store {
         })
     }
 
-    /// Stores a job's first waiver and returns whether it is new.
+    /// Stores a waiver unless the job already has one. Returns whether this call stored it.
     pub async fn put_waiver(&self, waiver: &StoredWaiver) -> Result<bool, StoreError> {
         let insert = "INSERT INTO waiver (job, member, reason, at) VALUES ($1, $2, $3, $4)
              ON CONFLICT (job) DO NOTHING";

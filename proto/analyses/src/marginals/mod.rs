@@ -30,7 +30,7 @@ pub use self::grid::{MAX_DECIMALS, lattice_range};
 use self::stages::Stages;
 use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape, VariableKind};
 
-/// Maximum number of columns of one measurement. The noise in each count grows in proportion to their number.
+/// Maximum number of columns of one measurement. The noise in each count grows in proportion to the number of columns.
 pub const MAX_COLUMNS: usize = 40;
 
 /// Maximum number of distinct numbers that a column may list, as on a dataset card.
@@ -39,8 +39,8 @@ const MAX_LISTED_NUMBERS: usize = 1000;
 /// Maximum number of values of a categorical column, as on a dataset card.
 const MAX_CATEGORY_VALUES: usize = 1000;
 
-/// The settings for measuring marginals. They exclude the settings for generating rows, which can therefore change at
-/// no privacy cost.
+/// The settings for measuring marginals. The settings for generating synthetic rows are separate, so changing those
+/// needs no new measurement and has no privacy cost.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Marginals {

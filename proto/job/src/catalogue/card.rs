@@ -234,7 +234,8 @@ impl RegistrationFacts {
     }
 }
 
-/// Returns the hash of a card's canonical JSON, which a node signs and sends in its `Hello` message when it connects.
+/// Returns the hash of a card's canonical JSON. A node signs this hash, and sends the hash in its `Hello` message when
+/// it connects.
 pub fn card_digest(canonical: &[u8]) -> Digest {
     tributary_secagg::hash("tributary/card/v1", &[canonical])
 }

@@ -13,9 +13,9 @@ pub(super) struct RateParameters {
     pub(super) sigma: f64,
     /// Maximum weight of one privacy unit in a group, in records: see [`crate::evaluation::SumProperties::weight`].
     pub(super) weight: f64,
-    /// Probability from which a record is predicted positive.
+    /// The decision threshold: the lowest predicted probability that counts as a positive prediction.
     pub(super) threshold: f64,
-    /// The z-score of the intervals.
+    /// The z-score of the confidence intervals, such as 1.96 for 95 %.
     pub(super) deviations: f64,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct TooFewRecords {
 }
 
 impl Rate {
-    /// Computes a group's metric if its record count exceeds the noise.
+    /// Computes a group's metric if the record count in the metric's denominator passes `require_above_noise`.
     pub(super) fn from_counts(
         metric: Metric,
         counts: &Counts,
@@ -71,9 +71,9 @@ impl Rate {
         self.sampling + self.noise
     }
 
-    /// Computes the proportion `hits / total`. Each argument pairs a count with the number of noisy coordinates that
-    /// were summed for it. The sampling variance adds `z^2 / 2` pseudo-observations to each outcome (Agresti and Coull
-    /// 1998, "Approximate is better than 'exact' for interval estimation of binomial proportions").
+    /// Computes the proportion `hits / total`. Each of `hits` and `total` pairs a count with the number of noisy
+    /// coordinates that were summed for it. The sampling variance adds `z^2 / 2` pseudo-observations to each outcome
+    /// (Agresti and Coull 1998, "Approximate is better than 'exact' for interval estimation of binomial proportions").
     fn share(
         hits: (f64, f64),
         total: (f64, f64),

@@ -54,8 +54,8 @@ impl Family for Cox {
     }
 
     /// `coefficients.weight` `[1, inputs]` starts at zero, so all records have the same hazard. `baseline.log_hazard`
-    /// `[intervals]` starts at -2, about one event per seven records in each interval, which keeps the first steps
-    /// small even with many intervals.
+    /// `[intervals]` starts at -2, about one event per seven records in each interval, which keeps the first gradient
+    /// steps small even with many intervals.
     fn layout(&self, inputs: usize, _: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
         let intervals = vec![self.intervals.len()];

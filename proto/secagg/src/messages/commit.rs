@@ -1,8 +1,8 @@
 //! Messages that start an attempt, commit to it, and relay the secret shares.
 //!
 //! Each node, as a *dealer*, sends Shamir shares of two seeds to its peers, the *holders*. The *self seed* generates
-//! the dealer's self mask. The *escrow seed* encrypts its *edges*, the secrets behind its pairwise masks. `PROTOCOL.md`
-//! defines the symbols.
+//! the dealer's self mask. The *escrow seed* encrypts the dealer's *edges*, the secrets from which the dealer's
+//! pairwise masks are derived. `PROTOCOL.md` defines the symbols.
 
 use super::Wire;
 use super::statement::{Kind, signed_message};
@@ -87,8 +87,8 @@ pub struct ShareParcel {
     pub from: NodeIndex,
     /// The holder v.
     pub to: NodeIndex,
-    /// The holder's slot (Shamir x-coordinate). It is determined by the graph, and is included so that a verifier
-    /// without the graph can check the shares.
+    /// The holder's slot (Shamir x-coordinate). It is determined by the graph of which nodes are peers, and is included
+    /// so that a verifier without the graph can check the shares.
     pub slot: u8,
     /// The truncated commitment `H("edge tag", edge_uv)` to the pair's edge. Dealer and holder publish the same value.
     pub edge_tag: [u8; 16],
@@ -285,10 +285,11 @@ impl Wire for ShareRelay {
 }
 
 /// A node's rejection of dealers whose shares failed to decrypt or did not match the published hashes. The node
-/// continues without those dealers, and its upload grant must not include them.
+/// continues without those dealers, and the upload grant that it receives (the aggregator's list of the nodes that may
+/// upload) must not include them.
 ///
-/// A complaint cannot be proved, because the share key is symmetric. The aggregator keeps at least one of the two nodes
-/// out of the upload grant, and reports both nodes as disputed.
+/// A complaint cannot be proved, because the share key is symmetric. The aggregator keeps the complaining node, the
+/// accused dealer or both out of the upload grant, and reports both nodes as disputed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Complaint {
     /// The attempt's context hash.
@@ -325,13 +326,13 @@ impl Wire for Complaint {
     }
 }
 
-/// A node's notice that its vector is ready. The message contains nothing derived from the vector; the signed root of
-/// the masked vector commits to it later.
+/// A node's notice that its vector is ready. The message contains nothing derived from the vector; the node commits to
+/// the vector later, by signing the root hash of the masked vector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ready {
     /// The attempt's context hash.
     pub context: Digest,
-    /// The signed digest of the `ShareRelay` whose shares this node accepted.
+    /// The digest that the aggregator signed in the `ShareRelay` whose shares this node accepted.
     pub relay: Digest,
     /// Signature of the node.
     pub signature: Signature,

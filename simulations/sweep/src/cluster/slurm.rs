@@ -109,8 +109,8 @@ fn render_script(sweep: &Submission<'_>, program: &Path) -> Result<String, Simul
     let tasks = sweep.tasks;
     Ok(format!(
         r#"#!/bin/sh
-# Written by `simulate sweep --slurm`. In an array every task trains its part of the cells. By itself the same script trains
-# what is missing, and writes the tables.
+# Written by `simulate sweep --slurm`. In an array every task trains its part of the cells. Outside an array the script trains
+# the cells that have no result yet, and writes the result tables.
 {options}
 {command} \
     ${{SLURM_ARRAY_TASK_ID:+--task "$SLURM_ARRAY_TASK_ID/{tasks}"}}

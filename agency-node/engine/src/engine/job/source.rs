@@ -1,5 +1,5 @@
-//! The source statement: this agency's signed declaration of the data with which it participates in a job. It
-//! accompanies every acceptance, and is written to the audit log before it is sent.
+//! The source statement: this agency's signed declaration of the data with which it participates in a job. The
+//! statement is sent with every reply that accepts the job, and is written to the audit log before it is sent.
 //!
 //! The statement names the loaded dataset version and the basis of approval. This module reads no dataset, and none of
 //! the node's decisions depends on the statement.

@@ -1,5 +1,5 @@
 //! Tests that a node stores and answers studies (data access requests), applies one decision to many jobs, and enforces
-//! their expiry.
+//! the expiry of studies and approvals.
 
 use std::collections::BTreeMap;
 
@@ -104,7 +104,7 @@ fn study_is_stored_once_and_answered_on_each_status_change() {
         (StudyAnswer::Approved, until)
     );
     assert_eq!(fixture.federation.reconsider(0), [], "an unchanged answer is not repeated");
-    // The decision remains valid while the file is missing.
+    // The decision remains valid while the dataset's file is missing.
     *fixture.federation.versions[0].lock().unwrap() = Err("no such file".into());
     fixture.federation.time.0 = "2026-01-01T01:00:00Z".into();
     assert_eq!(fixture.federation.reconsider(0), []);
@@ -123,8 +123,9 @@ fn study_is_stored_once_and_answered_on_each_status_change() {
         single_study_answer(&fixture.federation.reconsider(0)),
         (StudyAnswer::UnknownDataset, 0)
     );
-    // In the next session, the aggregator offers no studies of an unavailable dataset, so the node replies to them
-    // unprompted. It waits for the first offer of any study, because older aggregators do not support study replies.
+    // In the next session, the aggregator offers no studies of an unavailable dataset, so the node sends its answers to
+    // those studies unprompted. The node does so only after it has been offered some study, because older aggregators
+    // do not support study replies.
     fixture.federation.engines[0].hello("again");
     let welcome = Welcome {
         protocol_version: PROTOCOL_VERSION,
@@ -214,7 +215,7 @@ fn invalid_study_offer_is_neither_stored_nor_answered() {
         other => panic!("{other:?}"),
     };
     assert_eq!(fixture.federation.deliver_frame(0, forged), []);
-    // A request dated two days ahead would make the study appear to fit terms that expire before it ends.
+    // A request dated two days ahead would make the study appear to fit terms of use that expire before the study ends.
     let future_request = StudyRequester { on: "2026-01-03".into(), ..study("").asked };
     for other in [
         Study { asked: future_request, ..study("Delays") },
@@ -411,7 +412,7 @@ fn query_and_training_job_share_their_studys_epsilon_limit() {
     }
 }
 
-/// No steward reviews the individual job, so it may read only the columns on the card.
+/// No steward reviews the individual job, so the job may read only the columns on the card.
 #[test]
 fn study_approval_covers_only_columns_on_the_card() {
     let answer = |is_query: bool, cards: BTreeMap<String, String>| {

@@ -45,8 +45,8 @@ pub struct Enrol {
     /// HTTPS_PROXY and NO_PROXY decide.
     #[arg(long, value_name = "URL")]
     proxy: Option<String>,
-    /// The agency's previous name, under which this directory's budget was kept. Have that name revoked; otherwise
-    /// spending is split across two budget ledgers.
+    /// The agency's previous name, under which this directory's budget was kept. Ask the central team to revoke that
+    /// name; otherwise spending is split across two budget ledgers.
     #[arg(long, value_name = "AGENCY")]
     formerly: Option<String>,
     /// Template for node.toml, without `aggregator`, `agency` and `aggregator_key`. If the directory is already enrolled,

@@ -1,7 +1,7 @@
 //! Normalisation over the last dimension, with scale and shift.
 //!
-//! Let `g_t` be the output gradient and `n_t` the normalised input at position `t`. A row's gradient is
-//! `sum_t g_t * n_t` for the scale and `sum_t g_t` for the shift.
+//! Let `g_t` be the output gradient and `n_t` the normalised input at position `t`. The gradient for one row of the
+//! batch (one example) is `sum_t g_t * n_t` for the scale and `sum_t g_t` for the shift.
 
 use tch::{Kind, Tensor};
 

@@ -13,7 +13,8 @@ use super::method::Method;
 use crate::arithmetic::ln_ratio;
 
 /// Fraction of the statistics round's squared sensitivity that goes to the label's totals and moments. Every later step
-/// depends on them, and with equal weights a wide table would leave them almost none.
+/// depends on these statistics. If each column had the same weight as the label, the label's fraction would be almost 0
+/// in a table with many columns.
 const LABEL_SHARE: f64 = 0.3;
 
 impl Trees {
@@ -26,7 +27,8 @@ impl Trees {
         }
     }
 
-    /// Returns the number of counts per numeric column in the statistics round. The last one counts missing values.
+    /// Returns the number of counts per numeric column in the statistics round. A column's last count is that of its
+    /// missing values.
     #[must_use]
     pub fn numeric_column_counts(&self) -> usize {
         (bins(0) - 1).div_ceil(self.bins_per_count()) + 1
@@ -100,8 +102,9 @@ pub(super) fn store_estimates(
     }
 }
 
-/// Returns the mean curvature of the Poisson loss, which is the mean count in the unit of [`crate::LabelScale`].
-/// `moments` is `[count, sum, squares, ..]`.
+/// Returns the mean curvature of the Poisson loss, which is the mean label divided by the `unit` of
+/// [`crate::LabelScale`]. `moments` starts with the number of records, the sum of their labels, and the sum of their
+/// squared labels.
 pub(super) fn curvature_of_count(moments: &[f64], noise: f64) -> f32 {
     let [count, sum, squares, ..] = moments else { return 1.0 };
     let (count, mean) = (count.max(1.0), sum.max(noise).max(1e-9) / count.max(1.0));
@@ -112,7 +115,8 @@ pub(super) fn curvature_of_count(moments: &[f64], noise: f64) -> f32 {
 /// Estimates the record count of each fine bin of a numeric column, followed by the count of missing values. Only the
 /// count of missing values can be 0.
 fn fine_bins(counts: &[f64], bins_per_count: usize, noise: f64) -> Vec<f64> {
-    // Part of the noise is subtracted from each count, and a small floor keeps every bin positive.
+    // Half of the noise's standard deviation is subtracted from each count, and a small floor keeps every bin positive.
+    // `bins(0)` is the number of bins of a numeric column, including the bin for missing values.
     let fine_bin_count = bins(0) - 1;
     let size = |bin: usize| {
         let group = bin / bins_per_count;

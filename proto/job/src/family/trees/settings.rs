@@ -7,9 +7,9 @@ use crate::spec::{JobSpec, ModelSpec, PrivacySpec};
 /// Minimum default number of histogram bins for a numeric column.
 const MIN_HISTOGRAM_BINS: f64 = 6.0;
 
-/// Returns the default noise multiplier of the statistics round. If it needs all three of its allowed attempts, the
-/// round uses about a tenth of the job's privacy budget, or a thirtieth with method `random`. The whole budget
-/// corresponds to a Gaussian DP parameter of about `mu = epsilon / sqrt(2 ln(1 / delta))`.
+/// Returns the default noise multiplier of the statistics round. If that round needs all three of its allowed attempts,
+/// it uses about a tenth of the job's privacy budget, or a thirtieth with method `random`. The whole budget corresponds
+/// to a Gaussian DP parameter of about `mu = epsilon / sqrt(2 ln(1 / delta))`.
 pub(crate) fn default_statistics_noise(privacy: &PrivacySpec, method: Method) -> f64 {
     let epsilon = privacy.epsilon.unwrap_or(1.0);
     let mu = epsilon / (2.0 * (1.0 / privacy.delta).ln()).sqrt();
@@ -33,8 +33,9 @@ pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
             let inputs = u32::try_from(trees.inputs()).unwrap_or(u32::MAX);
             // With 16 leaves per tree, this keeps leaves times outputs within `check::MAX_LEAVES` (2^18).
             let limit = (1 << 14) / spec.data.output_width().max(1) as u32;
-            // If the job file sets the capacity `trees`, limit the default trees per round to what fits, but not
-            // below 20. The file's author may have assumed the 20 trees per round of method `random`.
+            // If the job file sets the capacity `model.trees`, limit the default trees per round to
+            // `model.trees / training.rounds`, but not below 20. The file's author may have assumed the 20 trees per
+            // round of method `random`.
             let capacity_per_round =
                 trees.trees.checked_div(spec.training.rounds).filter(|_| trees.trees > 0);
             let limit = limit.min(
@@ -51,7 +52,8 @@ pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
     set_if_zero(&mut trees.trees_per_round, trees_per_round);
     let candidates = match trees.method {
         Method::Greedy => (columns / 32).clamp(16, 64).min(columns),
-        // Every drawn tree increases the noise, so private modes draw only the trees that they add.
+        // Every candidate tree increases the noise, so private modes draw only as many candidates as a round adds to
+        // the model.
         _ if is_private => trees.trees_per_round,
         _ => trees.trees_per_round.max(40),
     };

@@ -45,7 +45,7 @@ pub enum ForeignFault {
     /// The revocation list is of version 1, which has no extensions and therefore no CRL number.
     #[error(
         "the revocation list is of version 1 and must be of version 2; `openssl ca -gencrl` writes \
-         that where its configuration names `crl_extensions`"
+         version 2 if the OpenSSL configuration sets `crl_extensions`"
     )]
     Version,
     /// A revocation list expired at the given time.
@@ -99,7 +99,7 @@ pub(crate) fn webpki(
     lists: Vec<CertificateRevocationListDer<'static>>,
 ) -> Result<Arc<dyn ClientCertVerifier>, String> {
     let roots = root_store(roots)?;
-    // The two revocation settings have no effect without revocation lists.
+    // `only_check_end_entity_revocation` and `enforce_revocation_expiration` have no effect without revocation lists.
     WebPkiClientVerifier::builder_with_provider(roots, tls::provider())
         .allow_unauthenticated()
         .with_crls(lists)

@@ -1,9 +1,9 @@
 //! The JSON lines reader: one object per line, whose keys are the columns.
 //!
-//! An absent key is a missing cell in any row. A single record can add a key, so a column that never occurs is not an
-//! error: the error would reveal something about the records. Nested keys are addressed with a dot (`visit.date`). An
-//! array reads as a missing cell. Its JSON text is available through `Row::list`, which only jobs that train on
-//! conversations use.
+//! If a line lacks a column's key, that cell is missing. Even a column whose key occurs in no line is not an error,
+//! because a single record with that key would remove the error and so reveal its own presence. Nested keys are
+//! addressed with a dot (`visit.date`). An array reads as a missing cell. The array's JSON text is available through
+//! `Row::list`, which only jobs that train on conversations use.
 
 mod texts;
 
@@ -367,8 +367,8 @@ impl<'de> Visitor<'de> for Value<'_> {
 
     fn visit_f64<E>(self, value: f64) -> Result<(), E> {
         // One missing value makes exporters write a whole column as floats. `7.0` is therefore read as the integer 7,
-        // so that it identifies the same person. An identifier that is too large for a float to hold exactly stays
-        // valid, because the exporter has rounded all identifiers of the column in the same way.
+        // so that `7.0` and `7` identify the same person. An identifier that is too large for a float to hold exactly
+        // stays valid, because the exporter has rounded all identifiers of the column in the same way.
         let is_whole = value.fract() == 0.0 && value.abs() < I64_LIMIT;
         self.positions.iter().for_each(|at| {
             if is_whole {
