@@ -1,7 +1,7 @@
 //! Merges the simulator's and the aggregator's versions of `query`, and of each analysis, into one `tributary` command.
 //!
-//! The arguments are parsed twice: first with the options of both programs, to choose one, and then by that program's
-//! own definition, so that its defaults and checks apply.
+//! The arguments are parsed twice: first with the options of both programs, to choose the program, and then by that
+//! program's own definition, so that its defaults and checks apply.
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -32,7 +32,7 @@ const EXPLANATION: &str = "Each agency counts its own rows. Only the sum over al
 
 With --data the query runs on local files: DATADIR/AGENCY/NAME.csv (or .parquet, .jsonl) is table NAME of one simulated agency. No privacy budget is spent, and --noise 0 gives the exact answer.
 
-With --identity it goes to real agencies and spends their privacy budget; a query that was asked before costs nothing. `tributary connect` creates an identity. On the aggregator's own machine, --data-dir takes its place. Both can be set in the environment, which --data overrides.";
+With --identity it goes to real agencies and spends their privacy budget; a query that was asked before costs nothing. `tributary connect` creates an identity. On the aggregator's own machine, use --data-dir instead of --identity. These two options can also be set by environment variables, which are ignored if you pass --data.";
 
 const EXAMPLES: &str = "\
 Examples:

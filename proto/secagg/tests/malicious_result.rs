@@ -43,7 +43,7 @@ fn node_rejects_a_sum_that_contradicts_its_root() {
 }
 
 /// The aggregator sends one node a different, validly signed sum. The node cannot detect this alone, but no quorum
-/// certifies that sum, and the certificate exposes it.
+/// certifies that sum, and the round certificate shows the node that the other nodes received another sum.
 #[test]
 fn certificate_exposes_a_different_sum_sent_to_one_node() {
     let mut cluster = cluster();
@@ -164,8 +164,8 @@ fn node_rejects_a_certificate_with_surplus_signatures() {
     );
 }
 
-/// A slow node may receive the certificate before it has computed its own state. It compares them afterwards: an equal
-/// state is certified, and a different state returns `Fault::Incompatible`.
+/// A slow node may receive the certificate before it has computed its own state. The node compares its state with the
+/// certificate's afterwards: an equal state is certified, and a different state returns `Fault::Incompatible`.
 #[test]
 fn early_certificate_is_checked_against_the_nodes_state() {
     let mut cluster = cluster();

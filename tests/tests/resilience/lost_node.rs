@@ -68,7 +68,7 @@ fn the_aggregator_may_die_at_any_time() {
     }
     federation.aggregator.wait_until_done(&job);
     federation.aggregator.wait_until_done(&next);
-    // Four successive processes wrote the job log, and it is still one hash chain.
+    // Four successive aggregator processes wrote the job log, and it is still one hash chain.
     let evidence = federation.evidence(&job);
     assert_eq!(evidence.rounds.len(), 41);
     assert_eq!(evidence.end()["complete"], true);

@@ -43,7 +43,8 @@ pub struct QuerySums {
     pub skipped_rows: u64,
     /// Number of invalid numbers and dates, which are treated as missing.
     pub bad_numbers: u64,
-    /// Columns in which a notable fraction of values was clamped to the bounds, with that fraction in percent.
+    /// Columns in which at least `NOTABLE_FRACTION` of the values were clamped to the bounds, each with its percentage
+    /// of clamped values.
     pub clamped_columns: Vec<(String, u64)>,
 }
 
@@ -81,7 +82,7 @@ pub(crate) fn is_clamped(spec: &QuerySpec, column: &str) -> bool {
 }
 
 /// Scans the whole table and computes the query's sums. `grid` is the fixed-point grid of the release, and `rng` drives
-/// stochastic rounding to it.
+/// stochastic rounding to that grid.
 ///
 /// # Errors
 /// As [`Table::select`] for the query's columns, or if reading the file fails. Neither error depends on a cell's value.

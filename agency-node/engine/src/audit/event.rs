@@ -64,7 +64,7 @@ pub enum Event {
         /// The node's version identifier for the dataset.
         dataset_version: String,
         /// The agency's signed statement of the dataset and approval that the job uses, as sent to the aggregator.
-        /// Earlier versions sent none.
+        /// Earlier software versions sent none.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         source: Option<SignedSource>,
     },
@@ -289,7 +289,7 @@ pub enum Event {
     },
     /// Entries of this log were lost, and the log continues without them.
     RecordGap {
-        /// The latest head that the log is known to have had before the entries were lost.
+        /// The latest head (entry count and last hash) that the log is known to have had before the entries were lost.
         lost: Head,
         /// The reason that the operator gave.
         reason: String,
@@ -318,7 +318,7 @@ pub struct Job {
     pub rounds: u32,
     /// The agencies in the job's roster, including this one.
     pub agencies: Vec<String>,
-    /// A one-line description, if the job is a query. Earlier versions did not record it.
+    /// A one-line description, if the job is a query. Earlier software versions did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asks: Option<String>,
 }

@@ -1,9 +1,9 @@
 //! Hands the budget ledger from a running daemon to a command, so that the ledger has one writer at any time.
 //!
-//! For a command that appends to the ledger or changes a dataset, the daemon *pauses* between two frames. It lends the
-//! ledger lock, keeps its session and in-memory state, and then reads the changes. For any other command the daemon
-//! *releases the directory* between two rounds. It drops its in-memory state and the directory lock, and afterwards
-//! reloads its durable state as after a restart.
+//! For a command that appends to the ledger or changes a dataset, the daemon *pauses* between two frames (messages) of
+//! its session with the aggregator. It lends the ledger lock, keeps its session and in-memory state, and afterwards
+//! reads the command's changes. For any other command the daemon *releases the directory* between two rounds. It drops
+//! its in-memory state and the directory lock, and afterwards reloads its durable state as after a restart.
 //!
 //! The command signals the daemon with a request file. This module handles only that file and the locks.
 
@@ -131,8 +131,8 @@ fn clear_pause_request(dir: &Path) {
     }
 }
 
-/// Lends the ledger until the waiting commands have finished. Returns `false`, without the lock, if the daemon must
-/// stop first.
+/// Lends the ledger until the waiting commands have finished. Returns `false`, without the lock, if the daemon is asked
+/// to stop before they have finished.
 pub async fn pause(dir: &Path, lock: &mut DirLock, stop: &mut Stopping) -> bool {
     lock.lend_ledger();
     let lent_at = Instant::now();
@@ -223,7 +223,7 @@ mod tests {
         };
         let ((), daemon) = tokio::join!(command, daemon);
         assert!(DirLock::take(dir, "dataset add").is_err());
-        // Another command does not yield the lock, and a stopping daemon does not wait for it.
+        // A command that holds the lock does not hand it over, and a stopping daemon does not wait for the lock.
         drop(daemon);
         let other = DirLock::take(dir, "dataset map").unwrap();
         assert!(lock_directory(dir, "dataset add").await.is_err() && !is_requested(dir));

@@ -117,7 +117,7 @@ fn report_lost_entries(branches: &Branches, is_accepted: bool) -> anyhow::Result
     ensure!(
         is_accepted,
         "the restore dropped {count} entries: repeat the actions that must stay in force, above all revocations. \
-         Then check with --accept-restores"
+         Then run this command again with --accept-restores"
     );
     Ok(())
 }

@@ -40,8 +40,8 @@ pub struct StoreConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_region: Option<String>,
     /// A file, protected like `password_file`, with the lines `aws_access_key_id = ..` and
-    /// `aws_secret_access_key = ..`, and `aws_session_token = ..` if there is one. It is read for each request. Without
-    /// it or a role, the upper-case environment variables of the same names apply.
+    /// `aws_secret_access_key = ..`, and `aws_session_token = ..` if there is one. It is read for each request. If
+    /// neither this file nor a role is configured, the upper-case environment variables of the same names apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_credentials_file: Option<PathBuf>,
     /// PEM certificate of the authority that issued the bucket server's certificate. The system's authorities are

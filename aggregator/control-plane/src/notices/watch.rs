@@ -117,7 +117,8 @@ impl EventWatcher {
             }
         }
         current_conditions.extend(self.waiting_jobs().await?);
-        // Start from all logged conditions; those that still hold are removed below.
+        // Start from all conditions that are logged as active. The loop removes those that still hold, which leaves the
+        // ended ones.
         let mut ended_conditions = self.store.active_conditions().await?;
         let (mut observed_conditions, mut due_events) = (BTreeMap::new(), Vec::new());
         for event in current_conditions {
@@ -173,7 +174,8 @@ impl EventWatcher {
     }
 }
 
-/// Returns the event for a job that is blocked now. `stalled` is the reason, if any, why it cannot store a round.
+/// Returns the event for a job that is blocked now. `stalled` is the reason, if any, why the aggregator cannot store
+/// the job's round.
 fn wait_event(
     job: JobStateRow,
     progress: Option<Progress>,
@@ -195,8 +197,8 @@ fn wait_event(
         (Some(PauseReason::NotAccepted { .. }), _) => "agencies have yet to accept it",
         (Some(PauseReason::AgenciesBusy { .. }), _) => "agencies are busy with other jobs",
         (Some(PauseReason::TooFewAgencies { .. }), _) => "too few agencies take part",
-        // These pauses end automatically. `Turn` means waiting for another job's round; if that job stalls, the event
-        // is logged for it instead.
+        // These pauses end automatically. `Turn` means waiting for another job's round; if the other job stalls, the
+        // event is logged for the other job instead.
         (Some(PauseReason::Turn | PauseReason::NextAttempt | PauseReason::Handover) | None, _) => {
             return None;
         }

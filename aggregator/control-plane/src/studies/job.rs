@@ -101,8 +101,8 @@ pub async fn check_job(
     Ok(notes)
 }
 
-/// Returns one line per reason, listing the job's agencies that refused the study, whose terms exclude it, or that it
-/// does not address.
+/// Returns one line per reason, listing the job's agencies that refused the study, whose terms of use exclude the
+/// study, or to which the study is not addressed.
 async fn refusals(
     view: &View,
     spec: &JobSpec,
@@ -155,7 +155,7 @@ async fn uncovered_column_notes(
     let uncovered = study.uncovered_columns(spec, person_column);
     if !uncovered.is_empty() {
         return Ok(vec![format!(
-            "note: the job reads {}, which study {short_hash} does not name: it waits for a data steward at each agency",
+            "note: the job reads {}, which study {short_hash} does not name: the job waits for a data steward at each agency",
             uncovered.join(", ")
         )]);
     }
@@ -177,8 +177,8 @@ async fn uncovered_column_notes(
     let note = |(columns, agencies): (String, Vec<String>)| {
         let agencies = agencies.join(", ");
         format!(
-            "note: no card of {agencies} shows {columns}: the job waits for a data steward at those agencies, \
-             regardless of its study"
+            "note: no dataset card of {agencies} shows {columns}: the job waits for a data steward at those agencies, \
+             even if they have approved the study"
         )
     };
     Ok(by_columns.into_iter().map(note).collect())

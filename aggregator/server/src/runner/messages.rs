@@ -18,7 +18,8 @@ pub(crate) struct Context {
     pub(crate) writer: Writer,
     pub(crate) timeouts: Timeouts,
     pub(crate) capacity: Capacity,
-    /// The job's priority, derived from its position in the queue. Nodes use it to order competing reservations.
+    /// The job's priority, derived from its position in the queue. When jobs compete to reserve privacy budget at a
+    /// node, the lower rank goes first.
     pub(crate) rank: u64,
     pub(crate) reports: mpsc::UnboundedSender<Report>,
 }
@@ -43,7 +44,8 @@ pub(crate) struct Link {
     pub(crate) agency: String,
     pub(crate) session: u64,
     pub(crate) hello: Hello,
-    /// The session's outgoing frame queue. The sender is weak, so that the session ends when the hub drops it.
+    /// The session's outgoing frame queue. The sender is weak, so that the session ends when the hub drops its own,
+    /// strong sender.
     pub(crate) frames: mpsc::WeakSender<ToNode>,
     /// Offers of the job's project and study. An agency that lacks them would refuse the job permanently.
     pub(crate) study_offers: Vec<ToNode>,
@@ -70,8 +72,8 @@ pub(crate) enum Command {
         is_open: bool,
     },
     /// Repeats the offer to busy nodes, which do not report when they are free. `is_behind` means that the job waits
-    /// for another job at one of its agencies. A busy node then does not make the job time out, because the node may
-    /// lack the memory or privacy budget for both jobs.
+    /// for another job at one of its agencies. While `is_behind` is true, a busy node does not make the job time out,
+    /// because the node may lack the memory or privacy budget to hold both jobs at once.
     RetryBusy {
         is_behind: bool,
     },

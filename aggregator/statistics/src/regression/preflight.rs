@@ -7,8 +7,8 @@ use tributary_analyses::{Context, Method, Table, Variable, VariableKind};
 use super::inputs::column_kind;
 use crate::{ColumnKind, Schema};
 
-/// Number of random rows for the collinearity check. It gives every level combination of the largest model dozens of
-/// rows.
+/// Number of random rows for the collinearity check. Even in the largest model, each combination of category levels
+/// then has dozens of rows.
 const RANDOM_ROWS: usize = 4000;
 
 pub(super) fn context(model: &Regression, schema: &Schema) -> Result<Context> {
@@ -29,7 +29,7 @@ pub(super) fn context(model: &Regression, schema: &Schema) -> Result<Context> {
     })
 }
 
-/// Checks the model's limits, and looks for terms that are collinear regardless of the data.
+/// Checks that the model is within the size limits, and looks for terms that are collinear regardless of the data.
 pub(super) fn check(model: &Regression, schema: &Schema) -> Result<()> {
     let context = context(model, schema)?;
     model.shape(&context)?;

@@ -40,7 +40,7 @@ pub(crate) async fn open(options: SqliteConnectOptions) -> Result<SqlitePool, sq
 }
 
 /// Opens a file that one task fills and that is discarded after any failure, so it needs neither syncs nor a journal on
-/// disk. Foreign keys are not checked: a backup also keeps the rows of a damaged job.
+/// disk. Foreign keys are not checked, so that a backup written to this file can include the rows of a damaged job.
 pub(crate) async fn open_scratch(path: &Path) -> Result<SqlitePool, sqlx::Error> {
     let options = options(path)
         .journal_mode(SqliteJournalMode::Memory)

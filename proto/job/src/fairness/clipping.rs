@@ -1,8 +1,9 @@
 //! Accounts for gradient clipping in a record's influence on the model.
 //!
-//! Without hidden layers, a record's gradient is `(p - y) x`, where x includes a trailing 1. A clipped gradient keeps
-//! the length of the clip norm under small changes of the model, so that record adds no curvature to the loss. All
-//! parties must derive the same bound on influence scores from this, so only `+ - * / sqrt` are used.
+//! Without hidden layers, a record's gradient is `(p - y) x`, where p is the prediction, y the label, and x the inputs
+//! followed by a 1 for the bias. A clipped gradient's norm stays equal to the clip norm under small changes of the
+//! model, so that record adds no curvature to the loss. All parties must derive the same bound on influence scores, so
+//! this module uses only `+ - * / sqrt`, which round identically on every platform.
 
 use tributary_dp::Unit;
 
@@ -27,14 +28,14 @@ impl Clipping {
         accounts_for_clipping(spec, plan).then_some(Self { norm, features })
     }
 
-    /// Returns the factor by which clipping scales a record's gradient; 1 if it is not clipped. `error` is the
-    /// residual, and `length` the norm of x with its trailing 1.
+    /// Returns the factor by which clipping scales a record's gradient; 1 if it is not clipped. `error` is the residual
+    /// `p - y`, and `length` the norm of x with its trailing 1.
     pub(super) fn clip_factor(&self, error: f64, length: f64) -> f64 {
         (self.norm / (error.abs() * length)).min(1.0)
     }
 
-    /// Returns the score bound, as a multiple of the root mean square score. Each feature adds about 1 to a record's
-    /// squared norm: a standardised number on average, a category always.
+    /// Returns the bound on a record's influence score, as a multiple of the root mean square score. Each feature adds
+    /// about 1 to a record's squared norm: a standardised number adds 1 on average, and a one-hot category exactly 1.
     pub(super) fn max_score(&self) -> f64 {
         let typical_norm = (1.0 + self.features as f64).sqrt();
         MAX_SCORE.min(CLIPPED_SCORE_FACTOR * self.norm / typical_norm)

@@ -2,8 +2,8 @@
 //!
 //! Normalised labels make learning speed and signal-to-noise ratio independent of the label's unit. A number is
 //! standardised. A count is divided by a multiple of its mean or standard deviation, whichever is larger. The
-//! statistics round estimates both, as for standardised features. A model output of 0 predicts the label's mean or, for
-//! counts with an exposure, the mean rate.
+//! statistics round estimates the label's mean and standard deviation, as for standardised features. A model output of
+//! 0 predicts the label's mean or, for counts with an exposure, the mean rate.
 //!
 //! This module uses the platform's `exp` and `ln`, so no value that parties must agree on may depend on it.
 
@@ -13,7 +13,8 @@ use crate::spec::{DataSpec, LabelSpec, LabelValues};
 /// Maximum absolute natural logarithm of an exposure, which allows exposures from about 1e-9 to 1e9.
 const MAX_LOG_EXPOSURE: f64 = 20.8;
 
-/// The size of a count's training unit, in multiples of its standard deviation or mean, whichever is larger.
+/// For training, a count is divided by `DEVIATIONS_PER_UNIT * max(mean, standard deviation)`, or by 1 if that product
+/// is below 1.
 const DEVIATIONS_PER_UNIT: f64 = 4.0;
 
 /// Cap on the assumed standard deviation of log exposures.
@@ -49,7 +50,7 @@ pub struct LabelScale {
     pub mean: f64,
     /// The divisor that converts a label to a training target, in the label's original unit.
     pub unit: f64,
-    /// Mean log exposure, which defines the typical exposure.
+    /// The mean of `ln(exposure)`. The *typical exposure* is `exp(mean_log_exposure)`, the geometric mean.
     mean_log_exposure: f64,
     /// Standard deviation of the label, in its original unit.
     pub deviation: f64,
@@ -233,7 +234,7 @@ impl LabelScale {
     }
 
     /// Returns the divisor that normalises a [`PredictionError`] loss: twice the label's variance or, for counts, twice
-    /// the overdispersion factor.
+    /// the overdispersion factor `max(variance / mean, 1)`.
     #[must_use]
     pub fn loss_normaliser(&self) -> f64 {
         let variance = self.deviation * self.deviation;

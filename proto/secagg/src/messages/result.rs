@@ -124,7 +124,8 @@ impl ResultQc {
     /// Verifies that a quorum of distinct survivors on the roster signed exactly this statement.
     ///
     /// # Errors
-    /// [`Fault::PeerMisbehaved`] with the defect. It blames the aggregator, which presents certificates.
+    /// [`Fault::PeerMisbehaved`] with the certificate's defect. The fault blames the aggregator, because nodes receive
+    /// certificates from the aggregator.
     pub fn verify(&self, roster: &Roster) -> Result<(), Fault> {
         let blame =
             |what: String| Fault::aggregator(format!("presented a bad result certificate: {what}"));

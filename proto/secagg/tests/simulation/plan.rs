@@ -31,7 +31,7 @@ pub enum Step {
     Charge,
     /// A node's state and certificate.
     Certificate,
-    /// The aggregator's result of epoch setup.
+    /// The aggregator's write of `EpochFacts`, the result of a key epoch's setup.
     Facts,
 }
 
@@ -63,7 +63,7 @@ pub struct Faults {
     pub delay: u64,
     /// Maximum duration of a node's local computation.
     pub work: u64,
-    /// A node that takes ten times as long.
+    /// A node that is ten times slower than the other nodes.
     pub slow: Option<NodeIndex>,
     /// Chance per frame that a connection, or a group of connections, breaks.
     pub breaks: u64,

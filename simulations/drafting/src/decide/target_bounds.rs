@@ -1,9 +1,9 @@
 //! Narrows the bounds of a heavy-tailed numeric target for a differentially private job.
 //!
 //! The first round estimates the target's mean and standard deviation with noise that is proportional to its bounds,
-//! and later rounds standardise the target with them. If a few extreme rows make the bounds many standard deviations
-//! wide, noise dominates the estimate and the model is worse than a constant. Clamping those rows (winsorising) costs a
-//! small bias instead.
+//! and later rounds standardise the target with these estimates. If a few extreme rows make the bounds many standard
+//! deviations wide, noise dominates the estimate and the model is worse than a constant. Clamping those rows
+//! (winsorising) costs a small bias instead.
 
 use crate::detect::sentinels::Measurements;
 

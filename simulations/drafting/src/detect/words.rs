@@ -9,11 +9,12 @@ use super::leaks::sorted_runs;
 use super::sentinels::count_of_rows;
 use crate::profile::columns::{Column, Value};
 
-/// Up to this many distinct numbers, a column that also has common words is categorical, like the tumour stages 1, 2, 3
-/// and 4a.
+/// Up to this many distinct numbers, a column that also has common words (as defined at `is_mostly_numeric`) is
+/// categorical, like the tumour stages 1, 2, 3 and 4a.
 pub(crate) const FEW_NUMBERS: usize = 20;
 
-/// A column with many numbers and at most this many distinct words is numeric, however many rows the words fill.
+/// A column with more than `FEW_NUMBERS` distinct numbers and at most this many distinct words is numeric, however many
+/// rows the words fill, unless several of its common words are codes (see `is_code`).
 const FEW_WORDS: usize = 5;
 
 /// Maximum number of words quoted in a message.

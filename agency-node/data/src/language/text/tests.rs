@@ -221,7 +221,7 @@ fn two_texts_of_a_row_share_the_context() {
     let (data, skipped) = Dataset::read_tolerant(table.as_bytes(), &spec).unwrap();
     let mut out = Vec::new();
     data.features(&[0, 1], &Normalisation::identity(0), &mut out);
-    // The second text is encoded as input-only tokens.
+    // The second text is encoded as input-only tokens (read but never predicted), each stored as `-2 - token`.
     let second = |text: &str| text.bytes().map(|byte| -2.0 - f32::from(byte)).collect::<Vec<_>>();
     let first = |text: &str| text.bytes().map(f32::from).collect::<Vec<_>>();
     let wanted = [

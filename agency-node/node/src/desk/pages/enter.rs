@@ -30,7 +30,7 @@ pub async fn enter(
     headers: HeaderMap,
 ) -> Result<Response, PageContent> {
     if !matches!(&desk.authentication, Authentication::Link(link) if link.redeem(&secret)) {
-        let text = "This link was used before: it works once. `agency-node desk` prints another one at its start.";
+        let text = "This link was used before: it works once. Restart `agency-node desk` to get a new link.";
         return Err(error_page(StatusCode::FORBIDDEN, "The desk stays closed", text));
     }
     let unavailable_page = |text: String| {

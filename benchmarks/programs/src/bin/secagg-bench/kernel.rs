@@ -24,7 +24,7 @@ pub struct KernelArgs {
     /// Number of masks applied in one pass.
     #[arg(long, default_value_t = 9)]
     masks: u16,
-    /// Sizes at which one node's whole computation is measured after the kernels.
+    /// Vector lengths for the `node` benchmark, which runs after the kernels and times one node's whole computation.
     #[arg(long, value_delimiter = ',', default_value = "1000000,10000000")]
     node_dims: Vec<u32>,
     /// Width in bits of each vector element (lane) in the `node` benchmark.

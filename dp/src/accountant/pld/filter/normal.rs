@@ -1,5 +1,5 @@
-//! Hockey-stick divergences of the account's reference mechanism: a Gaussian mechanism with rare jumps and infinite
-//! losses.
+//! Hockey-stick divergences of the budget account's reference mechanism: a Gaussian mechanism whose privacy loss also
+//! has rare finite jumps and, more rarely, is infinite (see the parent module).
 //!
 //! This module is independent of releases and grids. Every value has error bounds.
 
@@ -8,14 +8,14 @@ use std::f64::consts::{FRAC_1_SQRT_2, PI};
 use super::GaussianLimit;
 use crate::accountant::functions::{exp, exp_m1, ln};
 
-/// Allowance for rounding in a hockey-stick divergence, relative to the first of its two tails. Measured against
-/// 40-digit arithmetic, the error is below 2e-13 wherever that tail is above 1e-290.
+/// Allowance for rounding in a hockey-stick divergence, relative to the first of its two terms (`Tails::first_tail`).
+/// Measured against 40-digit arithmetic, the error is below 2e-13 wherever that tail is above 1e-290.
 const RELATIVE_ERROR: f64 = 1e-12;
 
 /// The spacing h of the points of the trapezoidal rule in `scaled_tail`.
 const SPACING: f64 = 0.5;
 
-/// `t^2` and `e^-(t^2)` at the points `t = h (k + 1/2)`; the next weight is below 1e-20.
+/// `t^2` and `e^-(t^2)` at the points `t = h (k + 1/2)`; at the first omitted point, `e^-(t^2)` is below 2e-20.
 const POINTS: [(f64, f64); 13] = [
     (0.0625, 0.9394130628134758),
     (0.5625, 0.569782824730923),
@@ -112,6 +112,8 @@ pub(super) struct PrivacyProfile {
 }
 
 impl PrivacyProfile {
+    /// Returns the profile at `s = amount`. Per unit of s, `limit.leak` is the rate of jumps and `limit.failure` the
+    /// rate of infinite losses.
     pub fn new(limit: &GaussianLimit, amount: f64) -> Self {
         let GaussianLimit { decay, .. } = *limit;
         let (rate, t) = (limit.leak * amount, 0.75 * decay);
@@ -181,7 +183,7 @@ fn scaled_tail(x: f64) -> f64 {
     let square = a * a;
     let sum: f64 = POINTS.iter().map(|(t, weight)| weight / (t + square)).sum();
     let rule = SPACING * a / PI * sum;
-    // Correct for the poles of the integrand when they are close.
+    // Correct for the poles of the integrand when they lie within `pi / h` of the real axis.
     if a < PI / SPACING {
         return rule + exp(square) / (exp(2.0 * PI / SPACING * a) + 1.0);
     }

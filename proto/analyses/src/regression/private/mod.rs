@@ -1,7 +1,8 @@
 //! Regression from noisy sums: noisy Newton steps with a sandwich covariance (Avella-Medina, Bradshaw and Loh 2023),
 //! repeated whitening (Biswas et al. 2020) and a privately chosen clip norm (Amin et al. 2019).
 //!
-//! All rounds have the same privacy cost, so the number of rounds in each phase determines its share of the budget.
+//! All rounds have the same privacy cost, so the number of rounds in a phase determines that phase's share of the
+//! budget.
 
 mod moments;
 mod newton;
@@ -28,7 +29,8 @@ const APPROACH_ROUNDS: usize = 3;
 const INFORMATION_ROUNDS: usize = 7;
 const MEAT_ROUNDS: usize = 2;
 
-/// Strong effects need more full steps. Up to this many of the information rounds take them, and are not pooled.
+/// Maximum number of information rounds that take a full Newton step and are left out of the pooled average. A model
+/// with large coefficients needs these extra steps to converge.
 const MAX_EXTRA_STEPS: usize = 4;
 
 /// The default share of a pooled round's squared sensitivity that goes to its matrix (information or meat).

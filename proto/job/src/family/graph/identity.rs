@@ -85,7 +85,7 @@ impl Graph {
                 "; it learns to reconstruct its inputs, and can repeat records that it was trained on"
             }
             // Warn the data steward here too: a regression network memorises records if its target column identifies
-            // them, or if an input column contains the same information.
+            // the records, or if an input column contains the same information as the target column.
             Some(Target::Features) => {
                 "; it learns to predict numbers, and can repeat those of records that it was trained on"
             }

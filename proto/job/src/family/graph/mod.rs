@@ -130,7 +130,7 @@ impl Family for Graph {
         self.check_size()?;
         if let Some(base) = &self.base {
             base.check()?;
-            require(self.uses_base(), "model.base", "no tensor uses the base model: leave it out")?;
+            require(self.uses_base(), "model.base", "no tensor uses the base model: remove this setting")?;
         }
         self.check_parts()?;
         if !self.intervals.is_empty() {
@@ -196,8 +196,8 @@ impl Family for Graph {
     fn memory(&self, _: &DataSpec) -> Memory {
         let [trainable_cost, frozen_cost] = self.record_costs();
         let activations = trainable_cost.activations.saturating_mul(self.microbatch.into());
-        // The frozen part runs one record at a time without gradients. A microbatch holds each record's inputs and
-        // cached values.
+        // The frozen part runs one record at a time without gradients. A microbatch holds each record's inputs and the
+        // cached outputs of the frozen part.
         let cached_bytes = self.cached_bytes();
         let input_bytes = match &self.base {
             Some(_) => self.input_len().unwrap_or(u64::MAX).saturating_mul(4),

@@ -10,7 +10,7 @@ pub(super) fn is_utf8(mut file: impl Read) -> io::Result<bool> {
     let mut text = Vec::with_capacity(CHUNK + 4);
     loop {
         let read = (&mut file).take(CHUNK as u64).read_to_end(&mut text)?;
-        // Zero bytes indicate UTF-16, which has them between Latin letters.
+        // NUL bytes indicate UTF-16, which has them between Latin letters.
         if text.contains(&0) {
             return Ok(false);
         }

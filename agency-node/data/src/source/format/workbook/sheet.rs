@@ -56,7 +56,7 @@ pub(crate) fn default_sheet(path: &Path) -> Result<String, DataError> {
     open(path, None).map(|(_, name)| name)
 }
 
-/// Starts reading the worksheet `wanted`, or the only one.
+/// Starts reading the worksheet `wanted` or, if that is `None`, the one that `default_sheet` names.
 pub(super) fn stream(
     path: &Path,
     wanted: Option<&str>,
