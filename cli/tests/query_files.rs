@@ -162,7 +162,8 @@ fn unusual_date_formats_are_resolved_by_options() {
     let error =
         run_query(&two_digit_years, &["--date", "D-MON-YY", date_filter_sql]).0.unwrap_err();
     assert!(error.contains("--first-year 1930 says") && !error.contains("first_year"), "{error}");
-    // `YYYYMMDD` values are recognised as dates without `--date` if another agency has dates in the same column.
+    // `YYYYMMDD` values are recognised as dates without `--date` if another agency has unambiguous dates, such as
+    // `2024-03-10`, in the same column.
     let digits: [File<'_>; 2] =
         [("t.csv", "day\n20240310\n20240311\n".into()), two_digit_years[1].clone()];
     let expected_counts = Ok("day,n\n2024-03-10,2\n2024-03-11,2\n");

@@ -2,8 +2,8 @@
 //! Walsh-Hadamard transform spread a vector evenly over its coordinates and preserve its L2 norm.
 //!
 //! The rotation is derived from a key that is not secret, so all parties apply the same one and it can be inverted on
-//! the published sum. It uses only `+ - *` and one square root in a fixed order, so results are bit-identical on all
-//! platforms.
+//! the published sum. The rotation uses only `+ - *` and one square root in a fixed order, so results are bit-identical
+//! on all platforms.
 
 use aes::Aes256;
 use ctr::Ctr128BE;
@@ -15,10 +15,10 @@ const MAX_LOG_BLOCK: u32 = 20;
 
 /// A rotation of vectors of one length.
 ///
-/// The vector is cut into blocks of 2^k coordinates, k the largest that fits (at most 20). If there is a remainder, an
+/// The vector is cut into blocks of 2^k coordinates, where `k = min(floor(log2(len)), 20)`. If there is a remainder, an
 /// overlapping final block covers the end of the vector and is rotated after the others, so nothing is padded. Each
-/// block is `H S / sqrt(2^k)`, where S holds the block's own random signs (Ailon and Chazelle 2009, "The fast
-/// Johnson-Lindenstrauss transform"): an orthogonal matrix.
+/// block is `H S / sqrt(2^k)`, where H is the Hadamard matrix and the diagonal matrix S holds the block's own random
+/// signs (Ailon and Chazelle 2009, "The fast Johnson-Lindenstrauss transform"): an orthogonal matrix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rotation {
     len: usize,
@@ -106,7 +106,7 @@ fn hadamard(block: &mut [f64]) {
     block.iter_mut().for_each(|v| *v *= factor);
 }
 
-/// Applies the butterfly stages from half-width `first` upwards.
+/// Applies the butterfly stages that pair coordinates at the distances `first`, `2 * first`, `4 * first` and so on.
 fn butterfly_stages(values: &mut [f64], first: usize) {
     let mut half = first;
     while half < values.len() {

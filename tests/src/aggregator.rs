@@ -128,8 +128,8 @@ impl Aggregator {
         status["reason"].as_str().expect("a reason").to_owned()
     }
 
-    /// Checks that a job advances by a few rounds, then cancels it to save time. On a fast machine it may already have
-    /// completed.
+    /// Checks that a job advances by a few rounds, then cancels it to save time. On a fast machine the job may already
+    /// have completed.
     pub fn cancel_after_progress(&self, job: &str) {
         let round = self.status(job)["round"].as_u64().unwrap_or(0);
         let has_advanced = |s: &Value| s["round"].as_u64() >= Some(round + 3) || has_ended(s);

@@ -103,7 +103,8 @@ pub struct PrivacyStatement {
     /// The kind of simulation, or `None` for a real job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub simulation: Option<Simulation>,
-    /// Whether the job's bounds and category values were read from records, which the guarantee does not cover.
+    /// Whether the job's bounds and category values were read from records. The guarantee does not cover what such
+    /// bounds and values reveal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bounds_from_table: bool,
     /// The definition of neighbouring datasets.
@@ -122,7 +123,8 @@ pub struct PrivacyStatement {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Claims {
-    /// The epsilon in the budget ledger: against the aggregator with the tolerated colluders.
+    /// The epsilon that the budget ledger records. It holds against an aggregator that colludes with as many agencies
+    /// as the job tolerates.
     pub epsilon: f64,
     /// Delta of the whole job.
     pub delta: f64,
@@ -154,7 +156,8 @@ pub struct Claims {
 pub struct AdversaryClaim {
     /// The adversary model.
     pub adversary: Adversary,
-    /// Noise shares of a main release that this adversary does not know.
+    /// Number of agencies' noise shares that this adversary does not know, in the job's main release (the last of
+    /// `Claims::releases`).
     pub honest_shares: u16,
     /// The guarantee. It is absent if the allowances for rounding, sampler error, masking and cryptography exceed half
     /// of delta.
@@ -169,7 +172,8 @@ pub struct AdversaryClaim {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseClaim {
-    /// The job's label for this kind, such as `statistics` or `training`. No number depends on it.
+    /// The job's label for this kind, such as `statistics` or `training`. The label does not affect the privacy
+    /// accounting.
     pub kind: String,
     /// Number of charged releases, including retries.
     pub count: u32,

@@ -11,7 +11,8 @@ pub fn federation(agencies: &[&str]) -> Federation {
     configured(agencies, |_, _| None)
 }
 
-/// As [`federation`], with an aggregator that is configured before it starts.
+/// As [`federation`], with an aggregator that is configured before it starts. `configure` receives the aggregator's
+/// data directory and the text of `aggregator.toml`, and may return a replacement text.
 pub fn configured(
     agencies: &[&str],
     configure: impl Fn(&Path, &str) -> Option<String>,

@@ -32,9 +32,10 @@ pub(super) fn sum(
     let clip_norm = operation.clip_norm();
     let mut values: Vec<f64> = sum(&units)?.into_iter().map(|value| value * clip_norm).collect();
     values.resize(operation.vector_len as usize, 0.0);
-    // The round's duration must not show the size of the sample. Predictions are faster than the gradients that pad
-    // other rounds, so padding with gradients would make the duration depend on the sample size. This round is
-    // therefore padded with predictions.
+    // The round's duration must not reveal the sample size, so extra rows (padding) are computed and discarded. Other
+    // rounds compute gradients for the padding. Here a sampled row needs only a prediction, which is faster, so padding
+    // with gradients would make the duration depend on the sample size. This round is therefore padded with
+    // predictions.
     let padding_by_stratum =
         missing_rows((spec, operation), (data.len(), input.cached_rows), sampled_rows);
     let [cached, uncached] =

@@ -53,8 +53,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum SessionEnd {
     /// The connection is gone; try again.
     Lost(String),
-    /// The aggregator or a proxy in between refuses the session until its operator acts. An immediate retry is useless
-    /// but harmless.
+    /// The aggregator or a proxy in between refuses the session until the operator of that aggregator or proxy acts. An
+    /// immediate retry is useless but harmless.
     Refused(String),
     /// This node must not reconnect until its operator acts. The halt is durable: see [`crate::state::halt`].
     Halted(String),
@@ -76,8 +76,8 @@ pub struct SessionResources<'a> {
     pub storage: &'a Storage,
     /// The operator's and stewards' decisions, and the clock.
     pub operator: &'a mut OperatorState,
-    /// The write buffer, which passes an upload only after its privacy budget charge is durable. It outlives the
-    /// session because an upload may resume in the next one.
+    /// The write buffer, which holds back an upload until the upload's privacy budget charge is durable. The buffer
+    /// outlives the session because an upload may resume in the next session.
     pub gate: &'a mut Gate,
     /// The metrics and status file.
     pub metrics: &'a Metrics,
@@ -148,8 +148,8 @@ pub async fn run(
     }
 }
 
-/// Reads the aggregator's reason for closing a session, if a send failed before that frame was read. `own_entries` is
-/// the length of this node's budget ledger.
+/// Reads the aggregator's reason for closing a session, if a send failed before the frame with that reason was read.
+/// `own_entries` is the length of this node's budget ledger.
 async fn read_close_reason(
     incoming: &mut ServerFrames,
     own_entries: u64,
@@ -375,7 +375,7 @@ pub(crate) fn skew_warning(local: u64, remote: u64) -> Option<String> {
     (skew > MAX_SKEW_SECONDS).then(|| {
         format!(
             "this machine's clock is {skew} s {direction} the aggregator's: rounds continue, but certificates are \
-             validated against this clock. Check the time service (NTP) of both"
+             validated against this machine's clock. Check the time service (NTP) of both machines"
         )
     })
 }

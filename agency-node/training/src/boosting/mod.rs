@@ -1,8 +1,8 @@
 //! Centralised gradient-boosted trees, the usual baseline for tabular data.
 //!
-//! These models are for comparison only. Their splits depend directly on the records, so no part of them may leave an
-//! agency. The method is histogram-based XGBoost (Chen and Guestrin 2016) with row subsampling per tree (Friedman 2002,
-//! "Stochastic gradient boosting"). Training is deterministic for a given seed.
+//! These models are for comparison only. Their splits depend directly on the records, so no part of such a model may
+//! leave an agency. The method is histogram-based XGBoost (Chen and Guestrin 2016) with row subsampling per tree
+//! (Friedman 2002, "Stochastic gradient boosting"). Training is deterministic for a given seed.
 
 mod columns;
 mod target;
@@ -61,7 +61,7 @@ pub struct BoostedTrees {
     columns: Vec<Column>,
     /// Scores before the first tree, one for each output.
     base_scores: Vec<f32>,
-    /// The trees, cycling through the outputs.
+    /// The trees. Tree `i` adds to the score of output `i % outputs`.
     trees: Vec<Tree>,
     /// Mean validation loss.
     loss: f64,
@@ -216,8 +216,8 @@ impl Labels {
         }
     }
 
-    /// Returns each record's score offset: the log exposure for counts, or the log of the expected baseline events for
-    /// survival times.
+    /// Returns each record's score offset: the log exposure for counts, or the log of the record's expected number of
+    /// events under the baseline hazard for survival times.
     fn offsets(&self, sources: &[Source<'_>]) -> Vec<f32> {
         let exposures = |Source { dataset, rows }: &Source<'_>| match dataset.exposures(rows) {
             Some(all) => all.into_iter().map(|exposure| exposure.ln() as f32).collect(),

@@ -121,7 +121,7 @@ pub struct CapacityConfig {
     pub threads: Option<NonZeroUsize>,
     /// Number of nodes that upload concurrently. Default: 4. Each unfinished upload is kept in a scratch file. An
     /// upload that stalls for a quarter of `step_seconds` lets another start, so on unreliable links plan disk space
-    /// for three times as many. Short vectors are uploaded without waiting, up to 4 MiB in total.
+    /// for `3 * uploads` scratch files. Short vectors are uploaded without waiting, up to 4 MiB in total.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploads: Option<NonZeroUsize>,
 }
@@ -144,14 +144,14 @@ impl CapacityConfig {
 pub struct TimeoutConfig {
     /// Time for all agencies of a roster to accept a job.
     pub gather_seconds: u32,
-    /// Time for one step of the protocol without training.
+    /// Timeout for each protocol step that `train_seconds` does not cover.
     pub step_seconds: u32,
     /// Timeout for a step in which nodes train, upload or fetch the sum. Each new chunk of an upload resets the
     /// timeout, up to twenty times for each group of `capacity.uploads` agencies. A node that is still training also
     /// resets it, up to twenty times. Once a quorum has confirmed the new state, the other agencies get as much further
     /// time as the quorum took to confirm, and at least `step_seconds`.
     pub train_seconds: u32,
-    /// Time for enough agencies to reconnect.
+    /// How long a job with too few agencies for its next round waits for agencies to reconnect.
     pub rejoin_seconds: u32,
     /// Time for the current attempt of a round to finish at shutdown; 0 stops at once. Keep it below the service unit's
     /// `TimeoutStopSec`.
@@ -232,7 +232,7 @@ impl Config {
             timeouts.rejoin_seconds,
         ];
         if timeout_values.contains(&0) {
-            return Err("timeouts: each must be at least 1 second".into());
+            return Err("timeouts: each except drain_seconds must be at least 1 second".into());
         }
         Ok(config)
     }

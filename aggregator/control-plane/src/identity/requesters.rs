@@ -23,7 +23,7 @@ pub struct Description {
     pub email: Option<String>,
 }
 
-/// Builds a member's requester record from the entries of `all_details` that describe them.
+/// Builds a member's requester record from the entries of `all_details` that describe that member.
 pub fn requester(member: &str, all_details: &[PersonDetails]) -> Requester {
     let for_wire = |details: &PersonDetails| session::PersonDetails {
         provider: Text::clipped(if details.source == OPERATOR { "" } else { &details.source }),

@@ -38,12 +38,13 @@ pub(super) struct Measurement {
     /// Each agency's name and declared number of rows.
     pub(super) agencies: Vec<(String, u64)>,
     pub(super) person_column: Option<String>,
-    /// Whether bounds and values were read from local files.
+    /// Whether the columns' bounds and category values were read from local files.
     pub(super) is_local: bool,
     /// Whether the counts have no noise.
     pub(super) is_exact: bool,
     pub(super) columns: Vec<Column>,
-    /// The noisy counts. They contain no tables if the measurement was derived from dataset cards.
+    /// The noisy counts. `counts.tables`, the list of marginal tables, is empty if the measurement was derived from
+    /// dataset cards.
     pub(super) counts: Counts,
 }
 
@@ -178,7 +179,8 @@ impl Measurement {
         !self.counts.tables.is_empty()
     }
 
-    /// Returns the measured number of rows, or else the declared one.
+    /// Returns the measured number of rows. If that is too noisy (see `MIN_ROWS_TO_NOISE`) or was not measured, returns
+    /// the sum of the agencies' declared numbers.
     pub(super) fn default_row_count(&self) -> f64 {
         if self.counts.rows > MIN_ROWS_TO_NOISE * self.counts.rows_noise {
             return self.counts.rows;
@@ -203,8 +205,8 @@ fn uniform_column(kind: &ColumnKind) -> BinnedColumn {
             (None, values.iter().map(|&value| CellValue::Range(value, value)).collect())
         }
         ColumnKind::Number { min, max, is_whole, .. } => {
-            // A dataset card does not state whether a column holds integers. Assume so, because integers are valid
-            // both as continuous values and as codes or labels.
+            // A dataset card does not state whether a column holds integers. Assume that it holds integers if both
+            // bounds are integers, because integers are valid both as continuous values and as codes or labels.
             let is_whole = is_whole.unwrap_or(true) && min.fract() == 0.0 && max.fract() == 0.0;
             (is_whole.then_some(0), vec![CellValue::Range(*min, *max)])
         }

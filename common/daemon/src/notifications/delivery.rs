@@ -15,7 +15,7 @@ pub(super) struct Report {
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) kind: FailureKind,
-    /// The cause for the log. It may quote the server.
+    /// The cause of the failure, to be logged. It may quote the target's response.
     pub(super) problem: String,
 }
 
@@ -31,7 +31,7 @@ pub(super) enum FailureKind {
     RefusedTogether,
     /// It is unclear whether the target refuses only this content or every call, as with HTTP 403 from a firewall. The
     /// batch is split in half and retried; a batch of one notification is dropped only if the target accepts a later
-    /// one.
+    /// notification.
     Ambiguous,
 }
 

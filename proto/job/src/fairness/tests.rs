@@ -33,7 +33,8 @@ pub(crate) fn job(extra_toml: &str) -> Job {
     job_from_toml(&text(extra_toml))
 }
 
-/// A fairness sum with the given true positive rates for 10,000 positive women and men each.
+/// A fairness sum with the given true positive rates for women and for men. Each sex has 10,000 positive and 10,000
+/// negative records.
 fn fairness_sum(job: &Job, true_positive_rate: [f64; 2]) -> Vec<i64> {
     let (cells, planned) = (Cells::from_spec(job.spec()), job.plan().fairness().unwrap());
     let mut sum = vec![0.0; cells.coordinates()];

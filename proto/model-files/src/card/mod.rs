@@ -119,7 +119,7 @@ pub struct Training {
     pub rounds_run: u32,
     /// Training rounds that were planned.
     pub rounds_planned: u32,
-    /// Total number of certified rounds.
+    /// Number of certified rounds of all kinds, including statistics and evaluation rounds.
     pub secure_rounds: u32,
     /// Whether the evaluations ended the job before its last round.
     pub stopped_early: bool,
@@ -144,7 +144,8 @@ pub struct Privacy {
     pub epsilon: Option<f64>,
     /// Delta of the whole job.
     pub delta: f64,
-    /// Numbers of releases reserved for statistics, training and evaluation, in that order.
+    /// Numbers of releases (invocations of the privacy mechanism) reserved for statistics, training and evaluation, in
+    /// that order.
     pub releases: [u32; 3],
     /// Releases reserved for fairness comparisons; omitted if zero.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -259,7 +260,8 @@ impl ModelCard {
         )
     }
 
-    /// Adds the fairness details that only the aggregator can supply. Has no effect if the job does not compare groups.
+    /// Copies from `stated` the fairness details that only the aggregator can supply: any waiver of the fairness gate,
+    /// and the number of earlier jobs. Has no effect if the job does not compare groups.
     #[must_use]
     pub fn with_stated_fairness(self, stated: Option<Fairness>) -> Self {
         let fairness = self.fairness.map(|derived| derived.with_stated(stated.unwrap_or_default()));

@@ -39,7 +39,7 @@ enum Estimator {
 struct Comparer {
     estimator: Estimator,
     /// Mean number of records of a person. A person's records may be perfectly correlated, so sampling variances are
-    /// multiplied by it.
+    /// multiplied by this number.
     records_per_person: f64,
 }
 
@@ -169,8 +169,8 @@ impl Comparer {
         curve
     }
 
-    /// Returns the mean prediction, the observed mean, and the 95 % margin of error of their difference for a single
-    /// comparison.
+    /// Returns the mean prediction, the observed mean, and the 95 % margin of error of their difference, without a
+    /// correction for multiple comparisons.
     fn compare(self, pairs: &[Pair]) -> Comparison {
         let (records, predicted) = (pairs.len() as f64, average(pairs, |pair| pair.0));
         let mean_label = || average(pairs, |pair| pair.1);

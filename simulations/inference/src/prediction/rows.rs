@@ -17,8 +17,8 @@ pub(super) struct Rows {
     pub(super) observations: TableObservations,
 }
 
-/// Returns the table format of the run in `folder`. Tables in its `data` folder were written by the run, and have the
-/// default format.
+/// Returns the format of the input tables of the run in `folder`. If `table` is below `folder/data`, the run itself
+/// wrote that table, so the default format is returned instead.
 pub(super) fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
     let canonical = |path: &Path| path.canonicalize().ok();
     let canonical_paths = canonical(table).zip(canonical(&folder.join("data")));
@@ -27,7 +27,7 @@ pub(super) fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
     run.and_then(|run| run.tables).unwrap_or_default()
 }
 
-/// Reads a table in the first of these formats that fits.
+/// Reads a table in the first of the three formats that gives no error.
 pub(super) fn load_any(
     table: (&Path, Extras<'_>),
     [first, others @ ..]: &[TableFormat; 3],

@@ -1,4 +1,5 @@
-//! Locates the initial weights of a researcher's own network, whose hash `tributary.export` wrote into the job.
+//! Locates the initial weights of a researcher's own network. `tributary.export` wrote the hash of the weights file
+//! into the job.
 
 use std::path::{Path, PathBuf};
 
@@ -30,7 +31,7 @@ pub(super) fn folder(
     }
     let Some(revision) = base.revision.as_deref().filter(|_| is_model_name(name)) else {
         return Err(format!(
-            "model.base: there is no {} in {name}, which is not a model on the hub: put it there",
+            "model.base: there is no {} in {name}, which is not a model on the hub: put the file in that folder",
             file.name
         ));
     };

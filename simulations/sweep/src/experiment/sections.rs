@@ -33,7 +33,8 @@ pub fn normalise_spelling(table: &mut Table) {
     table.extend(defence);
 }
 
-/// Returns the sections for which a `[[vary]]` entry lists complete alternatives.
+/// Returns the sections for which a `[[vary]]` entry lists alternatives for the whole section (`defence = [...]`),
+/// rather than for one of its settings (`partition.alpha = [...]`).
 pub fn replaced_sections(vary_entry: &Table) -> Vec<String> {
     let lists = vary_entry.iter().filter(|(_, value)| value.is_array());
     lists.map(|(name, _)| name.clone()).collect()

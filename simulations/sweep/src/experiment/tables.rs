@@ -1,5 +1,5 @@
-//! Provides the tables of a sweep's cells, from an existing folder or from a scenario that partitions, generates or
-//! poisons them. Derived tables are built once and shared by all cells and tasks.
+//! Provides the data tables for a sweep's cells (combinations of settings), from an existing folder or from a scenario
+//! that partitions, generates or poisons tables. Derived tables are built once and shared by all cells and tasks.
 //!
 //! This module does not depend on the `Cell` type. It only needs to know which scenario sections cannot affect tables.
 
@@ -35,7 +35,8 @@ pub struct Sources<'a> {
     file_hashes: BTreeMap<PathBuf, String>,
 }
 
-/// A data source that several cells may share. Its tables are derived if they are partitioned, poisoned or converted.
+/// A data source that several cells may share. Its tables are called derived (`is_derived`) if they are partitioned,
+/// poisoned or converted.
 #[derive(Debug)]
 pub struct Source {
     scenario: Scenario,
@@ -64,7 +65,7 @@ impl<'a> Sources<'a> {
         if !is_derived {
             scenario.insert("seed".to_owned(), Value::Integer(0));
         }
-        // Attackers are a share of the participating agencies, so poisoned tables depend on their number.
+        // Attackers are a share of the participating agencies, so poisoned tables depend on the number of agencies.
         if !is_poisoned {
             scenario.remove("attacks");
             scenario.remove("agencies");

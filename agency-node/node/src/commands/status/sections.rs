@@ -21,6 +21,7 @@ pub(crate) fn node_section(dir: &DataDir, config: &Config, daemon: &Daemon) -> S
     };
     let own_key = dir.identity().ok().map(|identity| identity.verifying_key());
     let pinned = VerifyingKey::from_hex(&config.aggregator_key).ok();
+    // The "larger models" in the message below are those that the separate trainer program trains.
     let device = trainers::recorded_device(dir.path());
     Section::new("This node")
         .with_subject(&format!("agency {} at {}", config.agency, config.aggregator))

@@ -1,5 +1,5 @@
 //! A node's durable state: one SQLite file in WAL mode with every commit synced, and the head files of the budget
-//! ledger and audit log.
+//! ledger and audit log. A head is the number of entries and the hash of the last entry.
 //!
 //! This module stores lines and bytes without interpreting them. A failed write, such as on a full or read-only disk,
 //! stops the node before anything is sent.
@@ -79,19 +79,19 @@ pub enum StorageError {
     #[error("state database: {0}; was it written by a newer version?")]
     Migration(sqlx::migrate::MigrateError),
     /// A stored value is not what this software writes.
-    #[error("state database: corrupt {0}; restore it from a backup")]
+    #[error("state database: corrupt {0}; restore the database from a backup")]
     Corrupt(String),
-    /// The budget ledger is outdated, or its head cannot be written.
+    /// The budget ledger in the database is older than its head file, or that file cannot be written.
     #[error(transparent)]
     LedgerHead(#[from] LedgerHeadError),
-    /// The audit log is outdated, or its head cannot be written.
+    /// The audit log in the database is older than its head file, or that file cannot be written.
     #[error(transparent)]
     AuditHead(#[from] HeadError),
     /// Recovery was requested for a complete audit log.
     #[error("the audit log is complete: there is nothing to recover")]
     AuditLogComplete,
     /// An audit event cannot be written without the node's signing key.
-    #[error("an entry of the audit log needs the node's signing key, and it cannot be read")]
+    #[error("an entry of the audit log needs the node's signing key, but the key cannot be read")]
     NoSigner,
 }
 
@@ -125,7 +125,8 @@ impl Storage {
             .journal_mode(SqliteJournalMode::Wal)
             .synchronous(SqliteSynchronous::Full)
             .busy_timeout(Duration::from_secs(20));
-        // Keep one permanent connection, because `data_version` is only comparable within a connection.
+        // Keep one permanent connection, because SQLite's change counter, `PRAGMA data_version`, is only comparable
+        // within a connection.
         let pool =
             SqlitePoolOptions::new().max_connections(1).max_lifetime(None).idle_timeout(None);
         // Skip the liveness test: an idle SQLite connection does not break, and each test costs two thread switches.

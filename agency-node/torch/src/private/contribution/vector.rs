@@ -1,4 +1,5 @@
-//! Per-privacy-unit gradients of biases and scales, which are sums of vectors over sequence or image positions.
+//! Per-privacy-unit gradients of bias and scale parameters. Each such gradient is a sum of vectors over sequence or
+//! image positions.
 
 use std::ops::Range;
 
@@ -22,13 +23,13 @@ pub(super) struct Vector {
 impl Vector {
     /// Sums f32 `values` of shape `[units, positions, width]` over positions.
     pub(super) fn new(values: &Tensor) -> Result<Self, PerSampleError> {
-        let [units, terms, width] = [0, 1, 2].map(|at| values.size()[at] as usize);
+        let [units, positions, width] = [0, 1, 2].map(|at| values.size()[at] as usize);
         let (mut sums, mut buffer) = (vec![0.0; units * width], Vec::new());
-        let units_per_chunk = (CHUNK_VALUES / (terms * width).max(1)).max(1);
+        let units_per_chunk = (CHUNK_VALUES / (positions * width).max(1)).max(1);
         for (chunk, sums) in sums.chunks_mut((units_per_chunk * width).max(1)).enumerate() {
             let start = chunk * units_per_chunk;
             copy_units(values, &(start..units.min(start + units_per_chunk)), &mut buffer)?;
-            let values = buffer.chunks_exact((terms * width).max(1));
+            let values = buffer.chunks_exact((positions * width).max(1));
             sums.chunks_exact_mut(width).zip(values).for_each(|(sum, v)| add_rows(v, sum));
         }
         Ok(Self { sums, width, units: 0..0 })
@@ -41,6 +42,7 @@ impl Vector {
 }
 
 impl UnitGradients for Vector {
+    /// Returns 0: `new` has already computed all gradients, so `compute` stores no further values.
     fn values_per_unit(&self) -> usize {
         0
     }

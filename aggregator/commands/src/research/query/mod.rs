@@ -47,8 +47,8 @@ pub struct Query {
     /// The output format; in csv and json the columns NAME_low and NAME_high have the ends of the confidence intervals.
     #[arg(long, value_enum, default_value_t = AnswerFormat::Table)]
     format: AnswerFormat,
-    /// Noise multiplier: the noise relative to the effect of one row. Doubling it reduces the privacy cost to a
-    /// quarter.
+    /// Noise multiplier: the noise relative to the effect of one row. With twice the multiplier, a query uses a quarter
+    /// as much of the privacy budget.
     #[arg(long, value_name = "Z", default_value_t = DEFAULT_NOISE)]
     noise: f64,
     /// Choose the noise so that a count is accurate to this many rows with 95 % probability.
@@ -65,8 +65,8 @@ pub struct Query {
     /// `aggregator study`.
     #[arg(long)]
     study: Option<String>,
-    /// Run in this project, at the agencies that have joined it, or `none`. Default: your only project that has the
-    /// dataset.
+    /// Run in this project, at the agencies that have joined it. Use `--project none` to run outside all projects.
+    /// Default: your only project that has the dataset.
     #[arg(long)]
     project: Option<String>,
     /// Show the data that would leave each agency, the privacy cost and the expected accuracy, without running the
@@ -223,8 +223,8 @@ impl Query {
     }
 }
 
-/// As [`find_entries`], but if no service is running, no agency counts as disconnected, because the stored sessions are
-/// stale.
+/// As [`find_entries`], but if the aggregator's service is not running, no agency counts as disconnected, because the
+/// stored sessions are stale.
 async fn find_current_entries(client: &mut Client, table: &str) -> anyhow::Result<Vec<Entry>> {
     let mut entries = find_entries(client, table).await?;
     if !client.is_service_running()? {

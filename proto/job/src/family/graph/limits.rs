@@ -121,8 +121,8 @@ impl CostEstimator<'_> {
                 let filter_applications =
                     if *transposed { element_count(self.value(*x)?)? } else { size };
                 let multiply_adds = filter_applications.checked_mul(filter)?;
-                // The gradient needs all unfolded windows and, with groups, a per-record weight gradient. Each of
-                // their elements counts as half an activation element.
+                // The gradient needs all unfolded windows (im2col) and, if `groups > 1`, a per-record weight gradient.
+                // Each element of the windows and of that weight gradient adds 1/2 to `activations`.
                 let windows = multiply_adds.checked_div(*weight.first()?)?;
                 let windows = windows.checked_mul(u64::from(*groups))?;
                 let weight_gradient = if *groups > 1 { element_count(weight)? } else { 0 };

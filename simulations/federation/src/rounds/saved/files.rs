@@ -12,7 +12,7 @@ use super::RunSnapshot;
 use super::client_state::{self, ClientStates};
 use crate::error::SimulationError;
 
-/// File with the hash of the run's inputs. The writer of the other files holds a lock on it.
+/// File with the hash of the run's inputs. The process that writes the folder's other files holds a lock on this one.
 pub const KEY_FILE: &str = "key";
 /// The job log, in the format of the evidence.
 const JOB_LOG_FILE: &str = "rounds.jsonl";
@@ -27,7 +27,8 @@ pub struct RestoredRun {
     pub lines: Vec<String>,
     /// Each round's duration in milliseconds, and its sum.
     pub rounds: Vec<(f64, Vec<u8>)>,
-    /// Client state after the last restored round; empty if the job has none.
+    /// The state that each agency keeps privately between rounds, as of the last restored round; empty if the job uses
+    /// no such state.
     pub client_states: ClientStates,
     pub lengths: Lengths,
 }
@@ -108,10 +109,11 @@ pub fn try_lock_folder(folder: &Path) -> Result<Option<File>, SimulationError> {
     Ok(if let Err(TryLockError::WouldBlock) = file.try_lock() { None } else { Some(file) })
 }
 
-/// Removes an earlier run's data, and writes this run's key to the locked file.
+/// Removes an earlier run's data, and writes `key`, the hash of this run's inputs, to the locked `KEY_FILE`.
 pub fn reset_folder(folder: &Path, lock: &mut File, key: &str) -> std::io::Result<()> {
     // The file may not exist.
     drop(fs::remove_file(folder.join(JOB_LOG_FILE)));
+    // No client state file is for `usize::MAX` rounds, so this removes all of them.
     client_state::remove_stale(folder, usize::MAX);
     lock.set_len(0)?;
     lock.write_all(key.as_bytes())?;

@@ -215,7 +215,8 @@ fn number_of_pending_queries_is_limited() {
     for i in 0..=MAX_WAITING_QUERIES {
         assert_eq!(offer(i), RefusalCode::NotApproved);
     }
-    // The node tolerates a small excess, but must refuse one of the next few queries.
+    // The node tolerates slightly more than `MAX_WAITING_QUERIES` pending queries, but must refuse one of the next few
+    // queries.
     assert!((1..9).any(|i| offer(i + MAX_WAITING_QUERIES) == RefusalCode::Busy));
 }
 
@@ -529,7 +530,8 @@ fn unreadable_dataset_defers_an_approved_job_when_offered_and_when_running() {
         text(&only_answer(&fixture.federation.reconsider(0))),
         "the dataset cannot be read now"
     );
-    // A different file appears, so a steward must decide again. A deferral for a missing approval has no public text.
+    // The dataset is readable again, but its version is not the approved one, so a steward must decide again. A
+    // deferral for a missing approval has no public text.
     set_version(&fixture, Ok("v2"));
     assert_eq!(text(&only_answer(&fixture.federation.reconsider(0))), "");
     set_version(&fixture, Ok("v1"));

@@ -36,7 +36,7 @@ pub(super) fn norm(step: &Norm, scope: &Scope<'_>) -> ShapeResult {
                 ));
             }
             if step.dims != 1 {
-                return Err("`dims` is for `layer` and `rms`: leave it out".to_owned());
+                return Err("`dims` is for `layer` and `rms` norms only: remove `dims`".to_owned());
             }
             std::slice::from_ref(channels)
         }
@@ -46,7 +46,7 @@ pub(super) fn norm(step: &Norm, scope: &Scope<'_>) -> ShapeResult {
             );
         }
         (NormOver::Layer | NormOver::Rms, Some(_)) => {
-            return Err("`groups` is for `group`: leave it out".to_owned());
+            return Err("`groups` is for `group` norms only: remove `groups`".to_owned());
         }
         (NormOver::Layer | NormOver::Rms, None) => {
             let first = x.len().checked_sub(step.dims as usize).filter(|_| step.dims > 0);
@@ -100,12 +100,12 @@ pub(super) fn attention(step: &Attention, scope: &Scope<'_>) -> ShapeResult {
     ) = (q, k, v)
     else {
         return Err(format!(
-            "needs three values of two dimensions or more, not {q:?}, {k:?}, {v:?}"
+            "needs three values of two dimensions or more as `q`, `k` and `v`, not {q:?}, {k:?}, {v:?}"
         ));
     };
     if width != key_width || keys != value_rows {
         return Err(format!(
-            "needs [.., queries, width], [.., keys, width] and [.., keys, values], not {q:?}, {k:?} and {v:?}"
+            "needs [.., queries, width], [.., keys, width] and [.., keys, value_width], not {q:?}, {k:?} and {v:?}"
         ));
     }
     check_finite("scale", step.scale.as_slice())?;
@@ -122,7 +122,7 @@ pub(super) fn attention(step: &Attention, scope: &Scope<'_>) -> ShapeResult {
             }
         }
         None if step.adds_mask => {
-            return Err("`adds_mask` without a mask: leave it out".to_owned());
+            return Err("`adds_mask` without a mask: remove `adds_mask`".to_owned());
         }
         None => {}
     }
