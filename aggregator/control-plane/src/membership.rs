@@ -1,5 +1,5 @@
-//! Withdraws access when a user's membership ends. Losing a role invalidates its credentials, and losing a role or
-//! leaving a project ends the user's open work (unfinished jobs and studies).
+//! Withdraws access when a user's membership ends. Losing a role invalidates the user's certificates and sessions for
+//! that role, and losing a role or leaving a project ends the user's open work (unfinished jobs and studies).
 //!
 //! The checks compare the stored state with the `[sign_in]` settings and are not triggered by events. They therefore
 //! also repair inconsistencies left by a crash, a concurrent submission or an earlier software version.
@@ -205,7 +205,7 @@ async fn end_work_of(
 ///
 /// A change of the `issuer` or `roles` settings alone is inconclusive, because a group may have been renamed and the
 /// stored groups may be stale. A user without a known email address is inconclusive too, because an address in the
-/// `people` setting may be theirs.
+/// `people` setting may be that user's.
 async fn has_lost_role(
     store: &Store,
     settings: Option<&SignInConfig>,

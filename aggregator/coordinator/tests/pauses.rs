@@ -133,7 +133,8 @@ fn up_to_c_agencies_ahead_sit_out_and_more_halt_the_job() {
     assert_eq!((f.finished.clone(), f.entries(KIND_END).len()), (None, 0));
     assert!(!f.coordinator.in_attempt());
 
-    // Only one agency reconnects in time, and it is ahead. It may be right, and ending the job would be irreversible.
+    // Only one agency reconnects in time, and it claims more certified rounds than the aggregator has. The claim may be
+    // true, and ending the job would be irreversible.
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);

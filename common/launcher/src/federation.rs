@@ -31,7 +31,8 @@ pub enum Participant {
 pub struct Federation {
     /// The aggregator.
     pub aggregator: Aggregator,
-    /// The aggregator cluster, if any. In that case `aggregator` only runs commands.
+    /// The aggregator cluster, if any. In that case `aggregator` does not serve, and is used only for commands such as
+    /// `status`.
     pub cluster: Option<Cluster>,
     /// The nodes, in the order in which they enrolled.
     pub nodes: Vec<Node>,

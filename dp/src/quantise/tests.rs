@@ -1,4 +1,6 @@
-//! Tests of the quantiser: unbiased, exact at the edges, 1-Lipschitz, and the same for every output type.
+//! Tests that the quantiser is unbiased, exact in edge cases, 1-Lipschitz up to one integer step, and the same for
+//! every output type. A value x rounds to `ceil(x - U)`, where U is uniform between 0 and 1. A tile is a run of `TILE`
+//! coordinates that share the lower bits of U.
 
 use proptest::prelude::*;
 use rand_core::RngCore;
@@ -20,7 +22,7 @@ fn stochastic_rounding_is_unbiased() {
     }
 }
 
-/// A value rounds up exactly if the uniform number U is below its fractional part, down to U's last bit.
+/// A value rounds up exactly if the uniform number U is below the value's fractional part, down to U's last bit.
 #[test]
 fn every_bit_of_the_uniform_number_counts() {
     let step = 2.0_f64.powi(-52);

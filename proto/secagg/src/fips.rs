@@ -3,13 +3,14 @@
 
 use rand_core::{RngCore, impls};
 
-/// Whether the library is a FIPS 140 module that has passed its self-tests.
+/// Whether the cryptographic library (AWS-LC) is a FIPS 140 module that has passed its self-tests.
 pub(crate) fn is_enabled() -> bool {
     aws_lc_rs::try_fips_mode().is_ok()
 }
 
-/// Aborts the process, as the FIPS module does when a self-test fails. This is for calls that cannot fail with our
-/// arguments and cannot return an error, where continuing would send an unmasked vector.
+/// Aborts the process, as the FIPS module does when a self-test fails. Use this if a library call fails although its
+/// arguments are valid, and the calling function has no way to return an error. Continuing would send an unmasked
+/// vector.
 pub(crate) fn halt() -> ! {
     std::process::abort()
 }

@@ -1,6 +1,6 @@
-//! Builds the model card of a replayed run, and verifies a stored card against it.
+//! Builds the model card of a replayed run, and verifies a stored card against the rebuilt one.
 //!
-//! The card is computed only from verified evidence. A stored card is compared with it and never trusted.
+//! The card is computed only from verified evidence. A stored card is never trusted.
 
 use std::path::Path;
 
@@ -22,8 +22,8 @@ pub fn build(replayed: &Replay) -> Result<ModelCard, SimulationError> {
     let mut card = card.map_err(|e| SimulationError::evidence("model card", e))?;
     card.warning =
         replayed.job.manifest().is_simulated().then(|| card.simulation_warning().to_owned());
-    // A simulation without noise may sum a cohort or groups of agencies, and the evidence does not record their
-    // minimum size, so the card claims no minimum.
+    // A simulation without masks or noise may take sums over subsets of the agencies (a cohort, or groups). The
+    // evidence does not record the minimum size of these subsets, so the card claims no minimum.
     if replayed.job_log.unmasked && replayed.job.plan().privacy.is_none() {
         card.silos.min_survivors = 0;
     }
@@ -50,8 +50,8 @@ pub fn check(path: &Path, run: &RunDir, replayed: &Replay) -> Result<ModelCard, 
 }
 
 /// Returns whether a card's terms of use, data markings and dataset withdrawals match the agencies' statements. For a
-/// model that continues another job, this evidence does not cover all datasets, and the release's lineage is checked
-/// instead.
+/// model that continues another job, the run's evidence does not cover all datasets, so this function returns true, and
+/// the release's lineage is checked instead.
 fn terms_match(
     stated: &ModelCard,
     run: &RunDir,

@@ -34,7 +34,8 @@ pub struct PlanReport {
     pub rounds: u32,
     /// Number of attempts for which privacy budget is reserved.
     pub attempts: u32,
-    /// Number of evaluation rounds and of their attempts; absent without any.
+    /// Number of evaluation rounds and maximum number of attempts for all of them together; absent if the job has no
+    /// evaluation rounds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub evaluations: Option<[u32; 2]>,
     /// Number of model parameters.
@@ -44,7 +45,8 @@ pub struct PlanReport {
     pub personal: usize,
     /// The constant B that a summed gradient is divided by, in records.
     pub batch: f64,
-    /// Bytes of one agency's vector in a training round, without the small overhead of protocol messages.
+    /// Bytes of one agency's vector in a training round, at 4 bytes per element, without the small overhead of protocol
+    /// messages.
     pub vector_bytes: usize,
     /// Number of chunks in which the vector is uploaded.
     pub chunks: usize,
@@ -70,7 +72,8 @@ fn is_zero(parameters: &usize) -> bool {
     *parameters == 0
 }
 
-/// Serialises the noise by operation name. Operations without noise are null, except optional ones, which are omitted.
+/// Serialises the noise by operation name. Operations without noise are null, except evaluations, queries and fairness
+/// comparisons, which are omitted if they have no noise.
 fn serialize_by_operation<S: Serializer>(
     noise: &[(Operation, Option<NoiseReport>)],
     serializer: S,
@@ -89,8 +92,8 @@ pub struct NoiseReport {
     pub noise_multiplier: f64,
     /// Standard deviation of one agency's noise, in quantised (integer) units.
     pub sigma_local: f64,
-    /// Standard deviation of the sum's noise with all agencies, per coordinate, in units of the
-    /// averaged gradient (or of the statistics).
+    /// Standard deviation of the noise per coordinate of the sum over all n agencies: `sigma_local * sqrt(n) / scale`.
+    /// For training, this is also divided by `PlanReport::batch`.
     pub sigma_average: f64,
     /// Quantisation scale: integer units per real unit.
     pub scale: f64,
@@ -247,7 +250,7 @@ impl PlanReport {
             format!("{records}{kind}, for the {} by {by:?}", metric.name().replace('_', " "))
         };
         let section = Section::new("Groups of people")
-            .paragraph("Held-out records that every listed group needs for any model to pass the fairness gate")
+            .paragraph("Held-out records that each group needs; with fewer, no model can pass the fairness gate")
             .list(self.gate.iter().map(line));
         (!self.gate.is_empty()).then_some(section)
     }

@@ -275,7 +275,8 @@ fn job_log_without_certificates_does_not_prove_a_release() {
     }
 }
 
-/// A release omits a withdrawal if it is outdated, or if the aggregator conceals the withdrawal.
+/// A release omits a withdrawal if the release is older than the withdrawal, or if the aggregator conceals the
+/// withdrawal.
 #[test]
 fn release_that_omits_a_withdrawal_is_reported() {
     let released = ToyRelease::new();

@@ -1,7 +1,7 @@
 //! Encodes prompt and answer pairs. The prompt is input only, and the loss covers the answer.
 //!
-//! Special tokens are recognised only in the job's template; in a cell, their names are plain text. Each record depends
-//! only on its own row.
+//! Special tokens are recognised only in the job's template; in a cell, their names are plain text. The tokens of a
+//! record depend only on that record's row of the table.
 
 use tributary_job::spec::{PromptPart, TextSpec};
 
@@ -29,7 +29,7 @@ pub(crate) struct AnswerEncoder {
     context: usize,
     prompt: Vec<PromptSegment>,
     /// The prompt's trailing space, which is moved to the start of the answer because tokenizers attach a space to the
-    /// word that follows. Empty if the prompt has none, or if the tokenizer adds the space itself.
+    /// word that follows. Empty if the prompt has no trailing space, or if the tokenizer adds the space itself.
     space: &'static str,
     end_tokens: Vec<u32>,
     /// Whether an overlong record is shortened in its prompt first, to keep more of its answer. See
@@ -138,7 +138,8 @@ impl AnswerEncoder {
     /// Writes the `context + 1` token values of the row's prompt and answer to `out`. Returns `None` if the answer has
     /// no tokens.
     ///
-    /// A prompt that is too long keeps the template's text, and its longest cells are truncated.
+    /// A prompt that is too long keeps the template's text, and its longest cells are truncated. With `prefers_answer`,
+    /// the prompt loses its first tokens instead.
     pub(crate) fn encode(
         &self,
         row: &Row,

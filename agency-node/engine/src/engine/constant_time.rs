@@ -1,9 +1,9 @@
 //! Pads a round's computation to hide the sample size.
 //!
 //! Privacy amplification by sampling requires a secret sample. A node's training time would reveal the sample size to
-//! the aggregator, and thereby a little about every record. A round therefore computes as many gradients as the largest
-//! plausible sample needs, and discards the surplus. A pretrained model takes longer for a longer text, so the round's
-//! duration still varies with the lengths of the texts.
+//! the aggregator, and thereby a little about whether each record was sampled. A round therefore computes as many
+//! gradients as the largest plausible sample needs, and discards the surplus. A pretrained model takes longer for a
+//! longer text, so the round's duration still varies with the lengths of the texts.
 
 use std::ops::Range;
 
@@ -17,7 +17,7 @@ use crate::contribution::ContributionError;
 use crate::contribution::{clipped_gradients_within, unit_grouping};
 
 /// Computes and discards the gradients of at least `rows` rows in a stratum of the table (its cached or its uncached
-/// rows). The rows are grouped into random privacy units, as in a real sample.
+/// rows). Whole privacy units are drawn at random, so that the rows are grouped as in a real sample.
 ///
 /// # Errors
 /// Returns errors of the trainer.

@@ -1,5 +1,5 @@
-//! Survival targets for trees: each record's event is compared with the events that a baseline hazard predicts during
-//! its follow-up.
+//! Survival targets for trees: each record's number of events (0 or 1) is compared with the number that a baseline
+//! hazard predicts during the record's follow-up.
 //!
 //! The baseline gives the expected events per interval, the same for all records, so the likelihood is that of a
 //! Poisson count (Holford 1980, "The analysis of rates and of survivorship using log-linear models"). A model's output
@@ -92,8 +92,8 @@ impl SurvivalTimes {
     }
 
     /// Returns a record's contributions to the [moments](tributary_job::family::trees::Outcomes::moments) as
-    /// `(index, value)`: the end of its follow-up, interpolated between the two nearest interval ends, and the interval
-    /// of its event.
+    /// `(index, value)`: a weight of 1 that is split linearly between the two interval boundaries around the end of the
+    /// follow-up, and, if the event occurred, a 1 for the event's interval.
     pub(crate) fn moments(&self, label: f32) -> Vec<(usize, f64)> {
         let Some(FollowUp { full_intervals, partial_fraction, event, .. }) =
             self.0.follow_up(label)

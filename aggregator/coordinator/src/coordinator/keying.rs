@@ -15,7 +15,8 @@ use crate::record::KIND_EPOCH;
 const MAX_EPOCH_RESTARTS: u32 = 3;
 
 impl Coordinator {
-    /// Opens the next epoch, unless the job is held. Its number is durable before any node receives it.
+    /// Opens the next epoch, unless the job is on hold while another job has its turn. The epoch's number is persisted
+    /// before any node receives it.
     pub(super) fn start_epoch(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if self.epoch >= MAX_EPOCHS {
             let text = format!("key agreement failed in {MAX_EPOCHS} epochs");
@@ -134,7 +135,7 @@ impl Coordinator {
         }
     }
 
-    /// Retries with a new epoch, without the excluded nodes, as soon as all others have accepted.
+    /// Retries with a new epoch, without the excluded nodes, as soon as all other nodes have accepted the job offer.
     fn on_keying_aborted(&mut self, now: Now, abort: &Abort, effects: &mut Vec<Effect>) {
         let remaining = self.members.len() - self.excluded().len();
         if self.epoch >= MAX_EPOCHS || remaining < usize::from(self.job.plan().thresholds.u_min) {

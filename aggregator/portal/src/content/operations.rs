@@ -1,7 +1,7 @@
 //! Reads the state of the federation for the operator's page: agencies, people, projects, processes and certificates.
 //!
-//! It only reads. Unlike `aggregator status` it does not probe the object store, and reports the outages that the
-//! aggregator's processes have recorded.
+//! This module changes no state. Unlike `aggregator status`, it does not probe the object store. Instead it reports the
+//! outages that the aggregator's processes have recorded.
 
 use std::collections::BTreeMap;
 

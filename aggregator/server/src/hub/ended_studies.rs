@@ -1,5 +1,5 @@
-//! Announces studies that ended early because the requester closed them or lost access. Only agencies that know the
-//! study are notified, once per session, so that no data steward treats it as open.
+//! Announces studies that ended early because the requester closed them or lost access. Otherwise a data steward might
+//! treat such a study as open. Only agencies that have received the study are notified, once per session.
 //!
 //! The announcement waits until all jobs that use the study have ended.
 
@@ -29,6 +29,7 @@ pub(super) struct StudyDelivery {
 impl StudyDelivery {
     /// Marks the study as ended and records the reason.
     pub(super) fn end(&mut self, study: &Study, submitter: &str) {
+        // A charter is the study that an agency approves to join a project.
         if let Some(project) = study.charter_project() {
             self.ended = Some(Text::clipped(format!("the project {project} is closed")));
             return;

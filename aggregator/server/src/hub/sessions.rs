@@ -196,7 +196,8 @@ impl Hub {
         }
     }
 
-    /// Removes an agency's session and notifies its jobs. The connection closes when the returned value is dropped.
+    /// Removes an agency's session and notifies the jobs that include the agency. The connection closes when the
+    /// returned value is dropped.
     pub(super) fn close_session(&mut self, agency: &str) -> Option<Session> {
         let session = self.sessions.remove(agency)?;
         self.metrics.session_closed(agency);

@@ -1,7 +1,9 @@
-//! The index of a backup's contents. An incremental backup compares it with the state to find the changes.
+//! The index of a backup's contents. An incremental backup compares the index of its base backup with the current
+//! database to find the changes.
 //!
-//! Logs are append-only and hash-chained, so an equal last line proves an equal prefix. A sum is written once, together
-//! with its job log entry. In table and field names, `record` is a job log and `own_record` is the audit log.
+//! Logs are append-only and hash-chained, so an equal last line proves an equal prefix. A round's published sum is
+//! written once, together with its job log entry. In table and field names, `record` is a job log and `own_record` is
+//! the audit log.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +74,7 @@ struct JobChange {
 const WHOLE_JOB: JobChange = JobChange { first_line: 0, first_round: 0, has_model: true };
 
 impl BackupIndex {
-    /// Returns whether the backup is incremental, and so needs its base backup to be restored.
+    /// Returns whether the backup is incremental, and so cannot be restored without its base backup.
     #[must_use]
     pub fn is_incremental(&self) -> bool {
         self.changes.is_some()
@@ -144,8 +146,8 @@ impl BackupIndex {
         let removed = base.jobs.keys().filter(|id| !self.jobs.contains_key(*id));
         let mut jobs: BTreeMap<_, _> = removed.map(|id| (id.clone(), WHOLE_JOB)).collect();
         for (id, job) in &mut self.jobs {
-            // Build on the base backup's copy of a job only if every object that it lacks is still lost. If one has
-            // been restored since, back up the whole job again.
+            // Build on the base backup's copy of a job only if every object that the base backup lacks is still lost.
+            // If such an object has been restored since, back up the whole job again.
             let is_usable = |base_job: &&JobIndex| {
                 base_job.lost.iter().all(|name| lost.binary_search(name).is_ok())
             };
@@ -176,7 +178,7 @@ impl BackupIndex {
 }
 
 impl LogHead {
-    /// Returns whether a job log, or the audit log, starts with the entries up to this head.
+    /// Returns whether the log of `job` (the audit log if `job` is `None`) starts with the entries up to this head.
     async fn is_prefix_of_log(
         &self,
         job: Option<&str>,

@@ -1,14 +1,16 @@
-//! Privacy-loss distributions: additive privacy costs (prices) for privacy budgets (accounts) with adaptively chosen
-//! jobs, and a numerical ESTIMATE of epsilon that accompanies the Renyi bound.
+//! Privacy-loss distributions, which have two uses. The first is *prices*: privacy costs that may be added up in a
+//! privacy budget (an *account*) even if jobs are chosen adaptively. The second is a numerical ESTIMATE of epsilon that
+//! accompanies the Renyi bound.
 //!
-//! The loss of one release is put on a grid so that the result dominates it: every rounding goes towards more loss.
-//! `filter` derives the prices for an account, with proofs, so these prices may be charged to a privacy budget.
+//! The loss of one release is put on a grid so that the discretised loss dominates the true loss: every rounding goes
+//! towards more loss. `filter` derives the prices for an account, with proofs, so these prices may be charged to a
+//! privacy budget.
 //!
 //! For the estimate, releases are composed by fast Fourier transform, and epsilon is read off the composed
 //! distribution. Discretisation, truncation and aliasing all push the result upwards; what makes it an estimate and not
 //! a bound is that floating-point errors of the transform are small but not proven, and that a distributed discrete
 //! Gaussian is accounted as its continuous analogue. The estimate must never be charged: it holds for releases that
-//! were all fixed before the first, and is not a privacy filter for adaptively chosen releases.
+//! were all fixed before the first release was made, and is not a privacy filter for adaptively chosen releases.
 //!
 //! This module is independent of clip norms, scales, cohorts and nodes.
 

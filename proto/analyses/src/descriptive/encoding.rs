@@ -5,16 +5,17 @@
 //! weights, from which the sampling variance is computed. The last element counts the units without a usable record.
 //!
 //! Each of a person's `m` usable records counts `1 / m`. The person's contribution is thus an average of vectors with a
-//! norm of at most 1. It equals the expectation of drawing one record of each person, so variances that assume
-//! independent records are upper bounds.
+//! norm of at most 1. That average is the expected contribution of one record drawn at random from the person's usable
+//! records, so variances that assume independent records are upper bounds.
 
 use super::{find_number, read_cell};
 use crate::{AnalysisError, Context, Contribution, RoundProgram, Shape, Unit};
 
-/// The share of the squared norm that goes to the squared weights, which only confidence intervals need.
+/// The share of the squared norm of a privacy unit's contribution that is allotted to the second block (squared
+/// weights), which only confidence intervals need.
 const SQUARES_SHARE: f64 = 0.15;
 
-/// Exact sums are multiplied by this, so that rounding them for secure aggregation loses less precision.
+/// Sums without noise are multiplied by this, so that rounding them for secure aggregation loses less precision.
 const EXACT_SCALE: f64 = 256.0;
 
 /// Maximum length of a vector.
@@ -118,7 +119,7 @@ pub(super) fn describe_units(weight: Option<&str>, context: &Context) -> Vec<Str
         vec!["The number of records that lack a needed value is released too.".to_owned()];
     if let Some(name) = weight {
         sentences.push(format!(
-            "Each sum is released twice: weighted by {name}, and weighted by its square."
+            "Each sum is released twice: weighted by {name}, and weighted by the square of {name}."
         ));
     }
     if context.records_per_person.is_some() {

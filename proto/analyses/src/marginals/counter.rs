@@ -1,7 +1,7 @@
 //! Lays out contingency tables in one round's vector, adds rows to them, and decodes them from the published sum.
 //!
-//! A row adds `w_t / R` to one cell of each table t, where the squares of all `w_t` add up to 1 and a unit has at most
-//! R rows. A unit's contribution thus has a norm of at most 1.
+//! A row adds `w_t / R` to one cell of each table t, where the squares of all `w_t` add up to 1 and a privacy unit has
+//! at most R rows. A unit's contribution thus has a norm of at most 1.
 
 use super::grid::{Grid, MAX_DECIMALS, decimal_places};
 use super::{CountTable, MAX_COLUMNS};
@@ -17,7 +17,8 @@ const WEIGHT_EXPONENT: f64 = 0.2;
 /// Published numbers are clamped to this magnitude, so that no dishonest sum makes later arithmetic overflow.
 const MAX_MAGNITUDE: f64 = 1e15;
 
-/// The standard deviation that exact counts are treated as having: a single row is significant, and a rounding error is not.
+/// Lower bound on the assumed standard deviation of a count, even without noise. At this value, a difference of one row
+/// is statistically significant, and a rounding error is not.
 pub(super) const MIN_NOISE: f64 = 0.1;
 
 /// A way to classify rows. A table is spanned by one to three axes.

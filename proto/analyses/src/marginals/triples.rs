@@ -9,15 +9,17 @@ pub(super) const TRIPLES_PER_COLUMN: usize = 2;
 /// Maximum number of cells in the table of one triple.
 pub(super) const MAX_TRIPLE_CELLS: usize = 4000;
 
-/// The mean of sqrt(max(z² - 1, 0)) for a standard normal z: what noise alone adds to a cell's dependence.
+/// The mean of sqrt(max(z² - 1, 0)) for a standard normal z: the amount that noise alone adds to `dependence` per cell,
+/// in standard deviations of the noise.
 const NOISE_DEPENDENCE: f64 = 0.34;
 
 /// The mean of |z|: the error that measuring one more cell adds, in standard deviations.
 const ERROR_PER_CELL: f64 = 0.8;
 
-/// Greedily chooses triples whose columns depend on each other by more than the noise of their cells, and which have at
-/// most `max_cells` cells together. `bins` has each column's number of bins, and `noise` is the standard deviation of
-/// the noise in one count of a triple. The dependence counts double in triples that include the `target` column.
+/// Greedily chooses triples for which the summed `dependence` of the three pairs of columns exceeds
+/// `ERROR_PER_CELL * noise` times the triple's number of cells. All chosen triples together have at most `max_cells`
+/// cells. `bins` has each column's number of bins, and `noise` is the standard deviation of the noise in one count of a
+/// triple. The dependence counts double in triples that include the `target` column.
 pub(super) fn choose(
     pairs: &[CountTable],
     bins: &[usize],
@@ -66,8 +68,8 @@ pub(super) fn all_triples(width: usize) -> Vec<[usize; 3]> {
         .collect()
 }
 
-/// Returns a pair's L1 distance from independence, in rows, minus the expected distance due to noise alone.
-/// `row_length` is the number of bins of the pair's second column.
+/// Returns a pair's L1 distance from independence, as a number of records, minus the expected distance due to noise
+/// alone. `row_length` is the number of bins of the pair's second column.
 fn dependence(pair: &CountTable, row_length: usize) -> f64 {
     let mut column_sums = vec![0.0; row_length];
     for row in pair.counts.chunks(row_length) {

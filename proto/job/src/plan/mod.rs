@@ -34,16 +34,16 @@ use crate::spec::TrainingSpec;
 pub const MAX_RECORDS_PER_NODE: u64 = 50 << 20;
 
 /// Maximum text windows per node and job: the limit up to which [`FLOAT_ERROR`] holds. A job chooses the window size,
-/// and truncation at the limit would depend on all earlier texts, so the limit must be far above the size of any
-/// realistic dataset.
+/// and whether a text's windows are dropped at the limit would depend on the lengths of all earlier texts, so the limit
+/// must be far above the size of any realistic dataset.
 pub const MAX_WINDOWS_PER_NODE: u64 = 1 << 24;
 
 /// Bound eta on how much floating-point error in a node's sum can increase the sensitivity, relative to the clip norm
 /// C. Per-record gradients are exact inputs here; their weighted sum of at most m = 2^20 terms is taken in f64, whose
 /// error is at most gamma_m * sum |x_i| <= gamma_m * m * C on either of two neighbouring inputs (Higham, Accuracy and
-/// Stability, section 4.2), so eta = 2 m gamma_m with gamma_m = m u / (1 - m u) and u = 2^-53: 2.44e-4, rounded up.
-/// Nodes sum in groups, which keeps the error within the same bound up to [`MAX_RECORDS_PER_NODE`]
-/// (`training/src/numerics/float_error.rs`).
+/// Stability, section 4.2), so eta = 2 m gamma_m with gamma_m = m u / (1 - m u) and u = 2^-53: 2.44e-4, rounded up. A
+/// node first sums groups of records and then adds the groups' sums, which keeps the error within the same bound up to
+/// [`MAX_RECORDS_PER_NODE`] (`training/src/numerics/float_error.rs`).
 pub const FLOAT_ERROR: f64 = 2.5e-4;
 
 /// The plan of a job.
@@ -176,7 +176,7 @@ impl Plan {
         }
     }
 
-    /// Returns the state initialised from the training seed, for a job without a predecessor. See
+    /// Returns the state initialised from the training seed, for a job that does not continue another job's model. See
     /// [`Job::first_state`](crate::Job::first_state).
     pub fn initial_state(&self, training: &TrainingSpec) -> ModelState {
         let mut state = ModelState::initial(&self.layout, self.numeric_features, training.seed)

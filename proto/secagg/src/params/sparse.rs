@@ -1,4 +1,5 @@
-//! The solver for the sparse graph's degree k and Shamir threshold. The ring itself is built in [`crate::graph`].
+//! The solver for the sparse graph's degree k and Shamir threshold. The graph, which joins each node to its k nearest
+//! nodes on a ring, is built in [`crate::graph`].
 //!
 //! Source: Bell, Bonawitz, Gascon, Lepoint, Raykova, *Secure Single-Server Aggregation with (Poly)Logarithmic
 //! Overhead*, CCS 2020, for a Harary graph on a randomly ordered ring, with corrupt nodes that are fixed before the
@@ -8,8 +9,9 @@
 //! The term `q_k` ensures that a node's corrupt neighbours cannot reconstruct its seeds by themselves.
 //!
 //! The term `k/2 + q_(k/2)` covers the case in which the remaining honest nodes are disconnected. Each component is
-//! then an arc of the ring, whose last node has no honest neighbour on one side. At most k/2 neighbours on the other
-//! side and `q_(k/2)` corrupt ones on this side cannot reconstruct its self mask, so the component's sum stays hidden.
+//! then an arc of the ring, whose last node has no honest neighbour on one side. Shares can come from at most `q_(k/2)`
+//! corrupt neighbours on that side and k/2 neighbours on the opposite side. These are too few to reconstruct the last
+//! node's self mask, so the component's sum stays hidden.
 //!
 //! The term `ceil((q_k + k - 1.25) / 2)` ensures that a node's self seed and escrow seed are never both reconstructed.
 //! Honest neighbours reveal a share of one seed and corrupt neighbours of both. That is `k + q_k` shares in all, fewer
@@ -18,8 +20,8 @@
 //! **Why q_m is computed over all N nodes.** Any m ring positions hold a uniform m-subset of the N nodes, and there are
 //! N windows of k/2 positions and N windows of k positions around a node. The union bound over all windows is N times
 //! the tail probability among N nodes. Counting only windows beside an honest node gives `N - C` times the tail among
-//! the other N - 1 nodes. That omits the windows beside corrupt nodes, so it is never larger. Each of the two window
-//! sizes gets half of the failure probability.
+//! the other N - 1 nodes. This second bound omits the windows beside corrupt nodes, so it never exceeds the first,
+//! which the solver uses. Each of the two window sizes gets half of the failure probability.
 //!
 //! **Why dropouts are drawn without replacement.** More than `N - u_min` dropouts abort the attempt anyway, so the
 //! graph must tolerate exactly that many. The same union bound over N windows of k positions applies.
@@ -29,14 +31,14 @@ use super::hypergeometric::Urn;
 /// Maximum degree. A share's x-coordinate is one non-zero byte, and the degree must be even.
 pub(super) const MAX_DEGREE: u16 = 254;
 
-/// Correctness parameter: with the tolerated number of dropouts, a round fails with probability at most `2^-20`, over
-/// all nodes.
+/// Correctness parameter: with the tolerated number of dropouts, a round fails with probability at most `2^-20`, by a
+/// union bound over all nodes.
 const CORRECTNESS_BITS: u32 = 20;
 
 /// The solver's security level and share accounting.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SolverSettings {
-    /// The graph exposes some node with probability at most `2^-security_bits`, over all nodes.
+    /// The probability that the graph leaves at least one node unprotected is at most `2^-security_bits`.
     pub security_bits: u32,
     /// Shares of its own seeds that a dealer keeps.
     pub own_shares: u16,

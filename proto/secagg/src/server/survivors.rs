@@ -70,6 +70,7 @@ impl Phase for Acknowledging {
             return Err("acknowledged another manifest".into());
         }
         core.verify_signature(from, &ack)?;
+        // A tag is a MAC on the manifest under a pairwise key. The sender must supply one for each surviving peer.
         let peers = core.graph.peers(from).intersection(&self.masked.survivors);
         if !ack.tags.iter().map(|(node, _)| *node).eq(peers.iter()) {
             return Err("tagged its acknowledgement for other nodes than the survivors".into());

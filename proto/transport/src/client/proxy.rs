@@ -40,7 +40,7 @@ impl Proxy {
     ///
     /// # Errors
     /// [`ProxyError`] if the proxy's address is unusable. The error names the setting or environment variable that
-    /// contains it.
+    /// contains the address.
     pub fn choose(
         configured: Option<&str>,
         endpoint: &str,
@@ -107,7 +107,7 @@ impl Proxy {
             Some(407) if !unsupported_auth_schemes(&response).is_empty() => {
                 Err(io::Error::other(format!(
                     "it accepts only {} authentication (407), and this program supports only a user and a password \
-                 (Basic). Enable Basic on the proxy, or exempt this address",
+                 (Basic). Enable Basic on the proxy, or have it allow this connection without authentication",
                     unsupported_auth_schemes(&response).join(" or ")
                 )))
             }

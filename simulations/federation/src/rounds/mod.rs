@@ -65,8 +65,9 @@ pub fn run(
     run_resumable(setup, &mut SavedRounds::default(), observe, &mut |_| {}, &mut |_, _| {})
 }
 
-/// Like [`run`], but resumes from the rounds in `saved` and saves new ones. `observe` is not called for resumed rounds.
-/// The full protocol always restarts, because its certificates depend on fresh secrets.
+/// Like [`run`], but resumes from the rounds in `saved` and saves new ones. `observe` is not called for rounds loaded
+/// from `saved`. The full protocol always starts from the first round, because its certificates depend on fresh
+/// secrets.
 ///
 /// `on_status` receives short progress messages even before the first round, because setup takes a while with many
 /// agencies. `on_state` receives the starting state and every later state at least once.
@@ -81,8 +82,8 @@ pub fn run_resumable(
     on_state: &mut dyn FnMut(&Plan, &ModelState),
 ) -> Result<Outcome, SimulationError> {
     on_status("planning the job");
-    // A query's sums are computed before its round. Only the node engine does that, so queries always use the full
-    // protocol.
+    // Each agency computes its local sums for a query before the query's round starts. Only the node engine does that,
+    // so queries always use the full protocol.
     let is_query = setup.job.query.is_some();
     match setup.conditions.protocol {
         _ if is_query => protocol::run(setup, observe, on_status, on_state),

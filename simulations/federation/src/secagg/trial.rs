@@ -1,6 +1,7 @@
 //! Runs one real secure aggregation round in this process. Every party has its own keys, and every message is
-//! serialised. The expected fraction of nodes drops out after the aggregator permits uploads (the *upload grant*) but
-//! before uploading, and the sum is checked against the vectors.
+//! serialised. The fraction `Settings::dropout` of the cohort, up to the tolerated number of dropouts, drops out after
+//! the aggregator permits uploads (the *upload grant*) but before uploading, and the sum is checked against the
+//! survivors' vectors.
 //!
 //! The round proceeds in steps: all nodes process their queued frames in parallel, then the aggregator processes the
 //! replies.

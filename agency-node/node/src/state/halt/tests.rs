@@ -58,8 +58,8 @@ async fn non_prefix_ledger_halts_the_node_until_resolved() {
         let why = fixture.check(reported).await.unwrap();
         assert!(why.contains(expected_text) && why.contains("budget absorb"), "{why}");
         assert_eq!(fixture.storage.halt().await.unwrap().unwrap().why, Some(why));
-        // The operator declares that nothing is missing. That ledger no longer halts the node, but any other still
-        // does.
+        // The operator declares that this node's ledger lacks no spending. The reported ledger no longer halts the
+        // node, but any other ledger that is not a prefix of the node's own still does.
         assert!(resolve(&fixture.storage, None).await.unwrap());
         assert_eq!(fixture.check(reported).await, None);
         assert_eq!(
@@ -142,7 +142,8 @@ fn head_is_reported_only_after_the_check_and_a_first_release() {
     );
 }
 
-/// Accepting a head covers the ledger as it is, not what another copy spends later.
+/// An operator who accepts the ledger's head resolves the halt only up to the ledger's current length. Later spending
+/// by another copy of the node causes a new halt.
 #[tokio::test]
 async fn accepted_head_does_not_cover_a_longer_ledger() {
     let fixture = Fixture::new(5).await;

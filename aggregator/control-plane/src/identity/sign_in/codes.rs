@@ -36,9 +36,9 @@ const CODE_LENGTH: usize = 8;
 /// Maximum length of a command's description of its machine.
 const MAX_MACHINE_CHARS: usize = 100;
 
-/// Delay before each code is issued. Unauthenticated clients can request codes, and each is a row in the store, on
-/// which running jobs depend. Issuing them one at a time bounds the rows to 6,000 per process (ten per second for
-/// `VALID_SECONDS`), without evicting another user's code during a flood.
+/// Delay before each code is issued. Unauthenticated clients can request codes, and each code adds a row to the
+/// database that running jobs also need. Issuing codes one at a time bounds the rows to 6,000 per process (ten per
+/// second for `VALID_SECONDS`), without evicting another user's code during a flood.
 const ISSUE_DELAY: Duration = Duration::from_millis(100);
 static ISSUE_PERMIT: Semaphore = Semaphore::const_new(1);
 
@@ -162,8 +162,8 @@ pub async fn answer_poll(
     Ok(PollResponse::Allowed { token: token.to_string(), aggregator: aggregator.to_owned() })
 }
 
-/// Returns the latest expiry of a certificate issued for this token, or `None` if the token is not from the device
-/// flow.
+/// Returns the time by which a certificate issued for this token must expire, or `None` if the token is not from the
+/// device flow.
 ///
 /// # Errors
 /// From the store.

@@ -16,7 +16,8 @@ use crate::planning::forecast::{self, Allowance, Finding};
 use crate::studies::catalogue_text::group_by_key;
 
 /// The fraction of a study's, project's or privacy budget's epsilon limit that one draft may use. The margin is needed
-/// because agencies account for a job at their own delta, and charge slightly more than the job's planned epsilon.
+/// because agencies account for a job at the delta of their own privacy budgets, and charge slightly more than the
+/// job's planned epsilon.
 const HEADROOM: f64 = 0.9;
 
 /// The smallest epsilon to which a draft is lowered. An agency with less budget remaining is excluded instead, because
@@ -82,14 +83,14 @@ impl<'a> Fitting<'a> {
         for Allowance { name, epsilon, .. } in fitting.allowances.clone() {
             fitting.lower_epsilon(
                 floor_to_two_digits(HEADROOM * epsilon),
-                &format!("{name} with its epsilon {epsilon}"),
+                &format!("{name}, whose epsilon limit is {epsilon}"),
             );
         }
         fitting
     }
 
-    /// Returns the requested model family. If none was requested, returns the default family, unless more agencies
-    /// allow `mlp` (or `cox`, for a survival target).
+    /// Returns the requested model family. If none was requested, returns the default family, or `mlp` (`cox` for a
+    /// survival target) if more agencies allow that family than the default.
     pub(super) fn family(&self) -> &str {
         let alternative_family = if self.request.duration.is_some() { "cox" } else { "mlp" };
         let count_allowing_agencies = |family: &str| {
@@ -190,7 +191,7 @@ impl<'a> Fitting<'a> {
             ));
         }
         if self.request.learning_curve && !self.draws_learning_curve() {
-            notes.push("note: the job has no learning curve, because its target, its study or a policy allows no evaluation".to_owned());
+            notes.push("note: the job has no learning curve, because it predicts a time to an event, or its study or an agency's policy allows no evaluation".to_owned());
         }
         if self.thresholds.is_some() {
             notes.push(
@@ -199,7 +200,7 @@ impl<'a> Fitting<'a> {
         }
         if let Some(status) = self.scope.study.filter(|_| self.scope.is_study_implied) {
             notes.push(format!(
-                "note: the job runs under your study only with `--study {}`",
+                "note: to run the job under your study, add `--study {}`",
                 status.short_hash()
             ));
         }
@@ -357,7 +358,7 @@ fn parse(text: &str) -> Result<JobSpec, String> {
 }
 
 /// Returns the epsilon limits of the study and the project. A study that was selected by default, not by the
-/// researcher, limits only the default epsilon.
+/// researcher, is left out if the researcher has set epsilon explicitly.
 fn allowances(request: &DraftRequest, scope: &Scope<'_>) -> Vec<Allowance> {
     let study = scope.study.filter(|_| !scope.is_study_implied || request.epsilon.is_none());
     let study = study.map(|status| Allowance {

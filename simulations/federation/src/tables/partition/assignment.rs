@@ -49,7 +49,7 @@ pub(super) fn assign_rows(
     if train.len() < agencies {
         let remaining = train.len();
         return Err(format!(
-            "{remaining} {unit_name} to train on for {agencies} agencies: use at most {remaining}"
+            "{remaining} {unit_name} to train on for {agencies} agencies: use at most {remaining} agencies"
         ));
     }
     let (mut assignment, rng) = (vec![HELD_OUT; rows.count()], &mut stream(seed, "dealt out", &[]));
@@ -75,7 +75,7 @@ pub(super) fn assign_rows(
         PartitionRule::Column { column } => {
             let agency_of = assign_by_value(rows, &train, names, rng).map_err(|limit| {
                 format!(
-                    "column {column:?} has {limit} values for {agencies} agencies: use at most {limit}"
+                    "column {column:?} has {limit} values for {agencies} agencies: use at most {limit} agencies"
                 )
             })?;
             for row in train.iter().flat_map(|unit| rows.unit_rows(unit)) {
@@ -132,8 +132,8 @@ fn sizes(shares: &[f64], rows: usize) -> Vec<usize> {
     shares.iter().map(size).collect()
 }
 
-/// Returns the agency of each partition key. A key goes to the agency of the same name, if any; the others are
-/// distributed evenly.
+/// Returns the agency of each partition key. A key goes to the agency of the same name, if any; the other keys are
+/// distributed so as to even out the number of keys per agency.
 ///
 /// # Errors
 /// If there are too few keys. The error is the maximum possible number of agencies.
@@ -212,8 +212,8 @@ fn assign_by_label(
     }
 }
 
-/// Returns the cumulative shares of the labels that have units left. If all of an agency's labels have run out, the
-/// others are weighted by their remaining units.
+/// Returns the cumulative shares of the labels that have units left. If no label with a positive share has units left,
+/// the other labels are weighted by their remaining units.
 fn cumulative_weights(shares: &[f64], units_by_label: &[Vec<u32>]) -> Vec<f64> {
     let cumulative_sum = |weight: &dyn Fn(usize, &Vec<u32>) -> f64| {
         let mut sum = 0.0;
