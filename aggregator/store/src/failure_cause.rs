@@ -49,7 +49,7 @@ impl FailureCause {
         !matches!(self, Self::Damaged | Self::Operation)
     }
 
-    /// Returns the operator's remedy for an SQLite database.
+    /// Returns the operator's remedy for an SQLite database. "Its" in the text refers to the database.
     pub(crate) fn advice(self) -> &'static str {
         match self {
             Self::Full => "Free disk space on its volume",
@@ -73,7 +73,7 @@ impl FailureCause {
     pub(crate) fn advice_for_server(self) -> &'static str {
         match self {
             Self::Full => "Free disk space on its server",
-            Self::ReadOnly => "Name the primary server under [store], or promote this one",
+            Self::ReadOnly => "Point `database` under [store] at the primary server, or promote this standby server",
             Self::Io => "Check the disks of its server, whose log has details",
             Self::Busy => "Look in pg_stat_activity for what holds its locks or connections",
             Self::Unreachable => {

@@ -78,7 +78,7 @@ pub enum HubError {
     },
     /// Offline mode forbids the request.
     #[error(
-        "{url}: not downloaded yet, and HF_HUB_OFFLINE or TRANSFORMERS_OFFLINE is set; unset it, or use a folder with \
+        "{url}: not downloaded yet, and HF_HUB_OFFLINE or TRANSFORMERS_OFFLINE is set; unset both, or use a folder with \
          the model's files"
     )]
     Offline {
@@ -128,9 +128,9 @@ pub struct Model {
     pub licence: Option<String>,
 }
 
-/// Finds a model in a local directory or the Hugging Face cache, or downloads it into `store`. `check` validates its
-/// configuration before the weights are downloaded, and `on_progress` receives progress messages. `revision` is a
-/// commit; without one, the newest is downloaded.
+/// Finds a model in a local directory or the Hugging Face cache, or downloads it into `store`. `check` validates the
+/// model's configuration before the weights are downloaded, and `on_progress` receives progress messages. `revision` is
+/// a commit; without one, the newest is downloaded.
 ///
 /// # Errors
 /// [`HubError`].

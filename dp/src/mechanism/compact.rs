@@ -4,8 +4,9 @@
 //! a hundred steps per root-mean-square coordinate of a clipped contribution to make that error negligible. Compact
 //! encoding rounds coarsely and bounds the rounding error of all coordinates together. This bound fails with
 //! probability [`BETA`], which is deducted from delta. A [`Rotation`](crate::Rotation) first spreads every contribution
-//! evenly, so that the clamp need not hold a sum that is concentrated in one coordinate. Privacy needs no property of
-//! the rotation except that it preserves the L2 norm.
+//! evenly over the coordinates, so that the clamp (the bound on each quantised coordinate) need not be large enough for
+//! a sum that is concentrated in one coordinate. Privacy needs no property of the rotation except that it preserves the
+//! L2 norm.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,10 +23,10 @@ const LN_INVERSE_BETA: f64 = 34.538_78;
 /// [`quantise`](crate::quantise), coordinates are independent given the shared bits, with means off by less than 2^-16.
 const SHARED_BIAS: f64 = 1.0 / 65_536.0 + 1.0 / (1_u64 << 40) as f64;
 
-/// Bound on how much floating-point error in the rotation adds to a unit's influence, relative to the clip norm. Each
-/// of at most two transforms takes at most 20 levels of additions and one scaling, each exact up to u = 2^-53 relative
-/// to the vector's L2 norm. Each of two neighbouring sums thus errs by at most `2 * 24 u` of its norm, which is at most
-/// 2^26 clip norms. The total is 96 * 2^26 u = 7.2e-7.
+/// Bound on how much floating-point error in the rotation adds to the L2 change that one privacy unit causes, relative
+/// to the clip norm. Each of at most two transforms takes at most 20 levels of additions and one scaling, each exact up
+/// to u = 2^-53 relative to the vector's L2 norm. Each of two neighbouring sums thus errs by at most `2 * 24 u` of its
+/// norm, which is at most 2^26 clip norms. The total is 96 * 2^26 u = 7.2e-7.
 pub(crate) const ROTATION_ERROR: f64 = 1e-6;
 
 /// Compact encoding of a release.
@@ -35,6 +36,7 @@ pub struct Compact {
     /// Quantisation steps per root-mean-square coordinate of a clipped contribution, 0.25 to 100. For d coordinates,
     /// the scale is `resolution sqrt(d) / clip_norm`. Rounding adds about `1 / (8 resolution^2)` to the noise of a long
     /// vector.
+    // `1 / (8 resolution^2)` is the relative increase in the noise's standard deviation.
     pub resolution: f64,
 }
 
@@ -50,8 +52,8 @@ impl Compact {
 
 /// Returns a bound D, exceeded with probability at most [`BETA`], on the L2 distance between two vectors of `d`
 /// coordinates that are rounded with the same randomness and were at most `before` apart:
-/// `D^2 = M^2 + d/4 + sqrt(2 ln(1/beta)) (M + sqrt(d)/2)` (the bound on which Kairouz, Liu, Steinke 2021 condition
-/// their rounding, used here without the condition), with `M = before + sqrt(d) 2^-16` for the shared bits.
+/// `D^2 = M^2 + d/4 + sqrt(2 ln(1/beta)) (M + sqrt(d)/2)` with `M = before + sqrt(d) 2^-16` (see `SHARED_BIAS`).
+/// Kairouz, Liu, Steinke 2021 repeat their rounding until this bound holds; here a vector is rounded only once.
 ///
 /// With the same randomness the difference of two roundings is, coordinate by coordinate, the
 /// stochastic rounding of the difference, with randomness that is uniform whatever the data is.
@@ -63,8 +65,9 @@ pub(super) fn rounded_distance(before: f64, d: f64) -> f64 {
 }
 
 /// Returns an upper bound, exceeded with probability below 1e-13, on the size of a Poisson sample with expectation
-/// `mean`, and on any such sum of independent weights of at most 1. It is Bernstein's inequality at
-/// `t = 8 sqrt(mean) + 24`, where `t^2 / (2 mean + 2t/3)` is at least 32. It is used only to size the clamp.
+/// `mean`, and on any sum of independent weights between 0 and 1 whose expected total is `mean`. It is Bernstein's
+/// inequality at `t = 8 sqrt(mean) + 24`, where `t^2 / (2 mean + 2t/3)` is at least 32. It is used only to size the
+/// clamp.
 pub fn sample_size_bound(mean: f64) -> f64 {
     (mean + 8.0 * mean.sqrt() + 24.0).ceil()
 }

@@ -142,7 +142,7 @@ mod tests {
     fn joins_labels_and_splits() {
         let dir = tempfile::tempdir().unwrap();
         let (_, counts) = write_test_data(dir.path());
-        // Of UA the cancelled flight is dropped and the one of 4 January is held out.
+        // The carrier UA has five flights: its cancelled flight is dropped, and its flight of 4 January is held out.
         assert_eq!(counts, Counts { train: vec![3, 1], test: 1 });
         let ua = dir.path().join("ua/train.csv");
         let names = ["late", "day_of_week", "hour", "minute_of_day", "temp", "wind_sector"];

@@ -61,7 +61,7 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
     );
     // One database query suffices to count the records and to compare them with the node's existing dataset.
     assert_eq!(server.query_count(), before + 1);
-    // The new dataset and the one that it is compared with are each read once.
+    // Adding `b` takes two queries: one reads `b`, and one reads `a` for the comparison.
     let other = write("b.toml", "", 5432, "SELECT id, dose + 1 AS dose FROM t");
     add("b", &other).ok();
     assert_eq!(server.query_count(), before + 3);

@@ -11,8 +11,8 @@ use crate::frozen_cache::FrozenCache;
 
 /// The interface that private training requires of a network.
 pub trait Network: Sync {
-    /// The loss of each row, `[B]`, without any mean or sum over rows. The values of a row must
-    /// depend on that row of the inputs alone.
+    /// The loss of each row, `[B]`, without any mean or sum over rows. Every value that is computed for a row of the
+    /// batch must depend only on that row's inputs.
     ///
     /// # Errors
     /// Inputs that do not fit, or a failure of libtorch.

@@ -392,8 +392,8 @@ impl Coordinator {
         let waiting = Stage::Waiting { deadline: u64::MAX, not_before: 0 };
         match std::mem::replace(&mut self.stage, waiting) {
             Stage::Running(attempt) => {
-                // Ignore attempts with dropouts: waiting for a silent agency does not measure the job's work, and this
-                // duration is the time that other jobs get before this job's next turn.
+                // Ignore attempts with dropouts: waiting for a silent agency does not measure the job's work, and
+                // `last_attempt_millis` is the time that other jobs get before this job's next turn.
                 if attempt.late.is_empty() && attempt.dropped.is_empty() {
                     self.last_attempt_millis = now.millis.saturating_sub(attempt.started);
                 }
@@ -456,7 +456,7 @@ impl Coordinator {
             return;
         }
         let u_min = self.job.plan().thresholds.u_min;
-        // An agency that defers gets at least the time allowed for accepting an offer.
+        // If an agency has deferred the job, wait at least `timeouts.gather`, the time allowed for accepting an offer.
         let has_deferrals = self.members.iter().any(|m| m.deferral.is_some());
         let timeout =
             self.timeouts.rejoin.max(if has_deferrals { self.timeouts.gather } else { 0 });
@@ -470,7 +470,7 @@ impl Coordinator {
             _ => now.millis + timeout,
         };
         self.stage = Stage::Waiting { deadline, not_before: now.millis + self.timeouts.step };
-        // This includes agencies that are connected but defer the job.
+        // `absent` includes agencies that are connected but defer the job.
         let absent = self.members_where(|m| !m.accepted && m.excluded.is_none()).join(", ");
         let waiting_suffix =
             if absent.is_empty() { absent } else { format!("; waiting for {absent}") };

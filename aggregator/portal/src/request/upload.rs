@@ -19,7 +19,8 @@ use super::page_content::ErrorPage;
 /// Largest request body. UTF-16 and Windows line ends can double the size of a job file.
 const MAX_BODY_BYTES: usize = 2 * MAX_JOB_BYTES + 64 * 1024;
 
-/// A larger body is read and discarded up to this size: a browser that is cut off while it sends shows no error page.
+/// A body above `MAX_BODY_BYTES` is still read and discarded up to this size, because a browser that is cut off while
+/// it sends shows no error page.
 const MAX_DISCARDED_BYTES: usize = 256 << 20;
 
 /// Maximum number of fields in a form. A dataset card has at most 500 columns, each with a checkbox.

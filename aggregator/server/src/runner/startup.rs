@@ -201,7 +201,8 @@ fn coordinator_inputs(
         } else {
             configured_timeouts.step
         };
-        // Analyses and SQL queries both wait only briefly for a node to reconnect, because they pause training.
+        // Analyses and SQL queries both wait only briefly for a node to reconnect, because training jobs are paused
+        // while either runs.
         let rejoin = crate::turns::max_training_pause(configured_timeouts);
         Timeouts { train, rejoin, ..configured_timeouts }
     } else {

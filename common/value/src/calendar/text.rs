@@ -1,4 +1,4 @@
-//! Parses unambiguous date formats without a pattern.
+//! Parses unambiguous date formats, for which the user need not give a pattern such as `M/D/YYYY`.
 
 use std::borrow::Cow;
 
@@ -117,8 +117,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads a year, month and day. With dots and no spaces, two digits are required, because `2024.1.5` may be a
-    /// version number.
+    /// Reads a year, month and day. With dots and no spaces, month and day must have two digits each, because
+    /// `2024.1.5` may be a version number.
     fn read_year_first_date(&mut self) -> Option<CivilDate> {
         let year = self.read_digits(4)?;
         let separator = *self.0.first().filter(|byte| matches!(byte, b'-' | b'/' | b'.'))?;

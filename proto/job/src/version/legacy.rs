@@ -16,6 +16,8 @@ pub(crate) fn guarantee(mode: PrivacyMode) -> &'static str {
             "hides whether one person took part (all of their records at an agency) from the \
              aggregator with the tolerated colluders, from every agency and from the public"
         }
+        // The last clause means that the noise's standard deviation is about `sqrt(agencies)` times that of mode
+        // `record`.
         PrivacyMode::RecordLocal => {
             "hides whether one record (or person) took part from everybody, even if all other \
              agencies and the aggregator work together; costs the square root of the number of \
@@ -25,6 +27,7 @@ pub(crate) fn guarantee(mode: PrivacyMode) -> &'static str {
             "hides what a whole agency contributed from the aggregator with the tolerated \
              colluders, from every other agency and from the public"
         }
+        // "A yardstick of simulations" means a baseline for comparison in simulations.
         PrivacyMode::Central => "trusts the aggregator with everything: a yardstick of simulations",
         PrivacyMode::None => "hides an agency's vector within one sum; no differential privacy",
     }

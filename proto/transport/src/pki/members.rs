@@ -1,8 +1,8 @@
 //! The aggregator's verification of client certificates. It validates the chain with webpki under the federation's CAs
 //! or an agency's own CA, identifies the member, and checks revocation.
 //!
-//! An agency's own CA (a *foreign* CA) can authenticate only the agencies for which the aggregator has registered it,
-//! whatever names it signs.
+//! An agency's own CA (a *foreign* CA) can authenticate only the agencies for which the aggregator has registered that
+//! CA, whatever names appear in the CA's certificates.
 
 use std::sync::Arc;
 

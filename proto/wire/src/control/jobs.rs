@@ -55,8 +55,8 @@ pub struct SubmitJob {
     pub job_toml: String,
     /// A finished job whose model this job continues to train.
     pub from_job: Option<JobName>,
-    /// The same job file before the client filled in its defaults, which leaves them "open" for the aggregator to
-    /// choose. An older aggregator ignores it and runs `job_toml`.
+    /// The same job file before the client filled in defaults. The omitted settings are still "open" here, for the
+    /// aggregator to choose. An older aggregator ignores this field and runs `job_toml`.
     pub open_job_toml: Option<String>,
 }
 
@@ -120,7 +120,7 @@ impl From<SubmissionReply> for v1::SubmitJobReply {
     }
 }
 
-/// A request to hold, release, prioritise or retire a job.
+/// A request to hold, release from hold, prioritise or retire a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArrangeJob {
     /// The job.

@@ -20,7 +20,7 @@ pub(super) trait Predictor {
     fn loss(&mut self, permutation: Option<Permutation<'_>>) -> Result<f64, TrainerError>;
 
     /// Computes the partial dependence: for each row in `sources`, sets `column` to that row's value in all rows and
-    /// returns the means of `outputs`.
+    /// returns the mean prediction over the sample for each model output whose index is in `outputs`.
     fn means(
         &mut self,
         column: &Column<'_>,
@@ -29,7 +29,8 @@ pub(super) trait Predictor {
     ) -> Result<Vec<Vec<f64>>, TrainerError>;
 }
 
-/// Rewrites the model inputs and predicts from scratch. Several models are averaged.
+/// Rewrites the model inputs and predicts from scratch. With several models, their losses or mean predictions are
+/// averaged.
 pub(super) struct InputPredictor<'a> {
     trainer: &'a mut dyn Trainer,
     models: &'a [Vec<f32>],

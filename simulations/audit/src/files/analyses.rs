@@ -27,7 +27,7 @@ const ROWS: u32 = 600;
 /// The first seed stream of these checks; the other checks have lower numbers.
 const FIRST_RNG_STREAM: u32 = 2000;
 
-/// Maximum rows per person, when the privacy unit is the person. A planted person has one row more.
+/// Maximum rows per person, when the privacy unit is the person. A planted person has one row more than this maximum.
 const RECORDS_PER_PERSON: usize = 3;
 
 /// The planted rows, with columns `x,g,y,visits,time,w`. They have values at and far beyond the bounds, a rare

@@ -2,9 +2,9 @@
 //! (Carlini, Liu, Erlingsson, Kos and Song 2019, "The secret sharer").
 //!
 //! All canaries share one template and differ in their digits. A canary's exposure ranks it against reference secrets
-//! that were never trained on: `log2((references + 1) / rank)`. For an unseen canary it averages [`CHANCE_EXPOSURE`].
-//! Secrets are ranked by their loss after training minus their loss before training, because some numbers are more
-//! probable to begin with.
+//! that were never trained on: `log2((references + 1) / rank)`. For a canary that was never trained on, the exposure
+//! averages [`CHANCE_EXPOSURE`]. Secrets are ranked, lowest first, by their loss after training minus their loss before
+//! training, because some digit sequences are more probable to begin with.
 
 use serde::{Deserialize, Serialize};
 use tributary_data::source::column_key;
@@ -35,7 +35,7 @@ pub struct Canaries {
     /// Number of canaries for each entry of `repeats`.
     #[serde(default = "default_count")]
     pub count: usize,
-    /// The numbers of times that a canary is repeated in one agency's texts.
+    /// For each entry `n`, `count` canaries are planted, each `n` times in the texts of a single agency.
     #[serde(default = "default_repeats")]
     pub repeats: Vec<usize>,
 }
@@ -90,7 +90,7 @@ impl Canaries {
         match rows {
             Some(1..=MAX_PLANTED_ROWS) if !self.repeats.contains(&0) => Ok(()),
             _ => Err(format!(
-                "canaries: count and repeats must each be at least 1, and their product at most {MAX_PLANTED_ROWS}"
+                "canaries: count and each entry of repeats must be at least 1, and count * sum(repeats) at most {MAX_PLANTED_ROWS}"
             )),
         }
     }
@@ -186,8 +186,8 @@ impl Exposure {
         let Self { repeats, mean, most } = self;
         let frequency = if *repeats == 1 { "once".to_owned() } else { format!("{repeats} times") };
         format!(
-            "canaries planted {frequency} have an exposure of {mean:.1} bits, {most:.1} at most (chance level \
-             {CHANCE_EXPOSURE:.1}, maximum 8)"
+            "canaries planted {frequency} have a mean exposure of {mean:.1} bits, highest {most:.1} (chance level \
+             {CHANCE_EXPOSURE:.1}, measurable maximum 8)"
         )
     }
 }

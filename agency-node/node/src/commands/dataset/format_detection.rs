@@ -84,14 +84,14 @@ pub(super) fn detect_format(
     for column in &findings.long_numbers {
         let problem = format!(
             "{column}: whole numbers with more than 15 digits. Programs such as pandas round them all as soon as one \
-             is missing, and two people may get the same identifier: if these are identifiers, write the column as \
+             cell is empty, and two people may get the same identifier: if these are identifiers, write the column as \
              text"
         );
         let is_declared =
             explicit.column_formats().keys().any(|name| column_key(name) == column_key(column));
         if unit == ProtectedUnit::Person && !is_declared {
             anyhow::bail!(
-                "{problem}. If they are not, add this line to the mapping:\n\n[written.{}]",
+                "{problem}. If they are not identifiers, add this line to the mapping:\n\n[written.{}]",
                 toml_key(column)
             );
         }
@@ -132,7 +132,7 @@ pub(super) fn detect_format(
 fn cast_warning(query: &str) -> Option<&'static str> {
     let query = query.to_lowercase();
     (query.contains("::") || query.contains("cast(") || query.contains("cast (")).then_some(
-        "the query converts cells: where one cannot be converted, the query fails, the whole table cannot be read, \
+        "the query contains a cast: if one cell cannot be cast, the query fails, the whole table cannot be read, \
          and other parties learn of the failure. Numbers and dates can remain text: the node parses each cell \
          separately",
     )
@@ -152,14 +152,14 @@ fn encoding_warning(findings: &Findings) -> Option<String> {
         )
     } else {
         format!(
-            "{rows} rows, the first at line {line}, hold text that is not UTF-8: a job that reads it leaves them out. \
+            "{rows} rows, the first at line {line}, hold text that is not UTF-8: a job that reads that text skips those rows. \
              {remedy}"
         )
     })
 }
 
-/// Returns the name of a table's only column if it looks like several unseparated ones. The mapping must include the
-/// detected format, so that a title line is not mistaken for a column.
+/// Returns the name of a table's only column if that name looks like several names with an unrecognised separator. The
+/// mapping must include the detected format, so that a title line is not mistaken for a column.
 fn unseparated_header(path: &Path, kind: Kind, mapping: &str) -> Option<String> {
     let records = Records::new(path.to_owned(), kind, Some(mapping)).ok()?;
     match records.open().ok()?.names()?.as_slice() {

@@ -43,7 +43,7 @@ pub(super) struct JobPeriod {
     pub(super) statement: Option<SourceStatement>,
     pub(super) rounds_charged: usize,
     pub(super) attempts_charged: u32,
-    /// The time at which the log first records a different dataset version.
+    /// The time at which the log first records that `dataset_version` was replaced by another version.
     pub(super) changed: Option<String>,
     #[serde(skip)]
     rounds: BTreeSet<u32>,
@@ -163,7 +163,8 @@ impl RecordedJob {
     }
 }
 
-/// Parses a source statement without verifying it. The enclosing log is signed with the same key.
+/// Parses a source statement without verifying its signature, because the audit log that contains the statement is
+/// signed with the same key.
 fn parse_statement(source: &SignedSource) -> Option<SourceStatement> {
     serde_json::from_str(&source.statement).ok()
 }

@@ -105,7 +105,7 @@ fn check_offers(report: &mut Report, offered: &[OfferedDataset], agencies: usize
         agencies_by_dataset.entry(dataset).or_default().push(agency);
         if card.is_none() {
             let message = format!(
-                "{agency} has to publish a dataset card for {dataset}, or queries will exclude it"
+                "{agency} has to publish a dataset card for {dataset}, or queries will exclude this agency"
             );
             let fix = format!("agency-node dataset card {dataset} --set CARD");
             report.problem("card", message, fix).with_subject(format!("{agency}/{dataset}"));

@@ -1,4 +1,4 @@
-//! Breaks deadlocks in which each job holds a reservation at an agency that another job needs.
+//! Breaks deadlocks in which each job has reserved, at some agency, privacy budget or memory that another job needs.
 //!
 //! Current nodes resolve such a deadlock themselves, but nodes of older versions cannot release a reservation.
 
@@ -22,8 +22,8 @@ impl Hub {
     /// Repeats the offers of jobs that wait for each other, and fails the younger job if the nodes' replies confirm the
     /// deadlock.
     pub(in crate::hub) async fn break_deadlock(&mut self) -> anyhow::Result<()> {
-        // Check this before reading the jobs' reservations, so that the reservations are at least as recent as the
-        // repeated offers.
+        // Compute `was_offered_again` before reading the jobs' reservations (`claims`), so that the reservations are at
+        // least as recent as the repeated offers.
         let was_offered_again = self.suspected_deadlock.as_ref().is_some_and(|suspected| {
             suspected.reoffered.iter().all(|(id, command)| {
                 self.jobs.iter().all(|job| job.id != *id || job.view().commands_handled >= *command)
@@ -50,8 +50,8 @@ impl Hub {
             self.suspected_deadlock = Some(SuspectedDeadlock { younger, reoffered, since });
         } else if was_offered_again {
             self.suspected_deadlock = None;
-            // The reason does not name the older job, which may belong to a project that is hidden from this job's
-            // submitter. The signed job log cannot be redacted later.
+            // The reason does not name the older job, which may belong to a project that is hidden from the younger
+            // job's submitter. The signed job log cannot be redacted later.
             let reason = format!(
                 "it gives way to an older job: each held a reservation that the other needs, and the node of {} cannot \
                  release one. Submit it again when the older job has begun, and ask that agency to upgrade its node",

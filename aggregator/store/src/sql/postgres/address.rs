@@ -89,13 +89,13 @@ impl Server {
     }
 
     /// Sets a PEM file with the server's certificate authority, which replaces the system's trust store. The built-in
-    /// public authorities stay trusted. A local server's certificate is then verified too.
+    /// public authorities stay trusted. With this file set, loopback connections also use verified TLS.
     #[must_use]
     pub fn with_authority(self, file: PathBuf) -> Self {
         Self { authority: Some(file), always_verified: true, ..self }
     }
 
-    /// Sets the client's PEM certificate and key. Local connections then use TLS too.
+    /// Sets the client's PEM certificate and key. Loopback connections then use TLS too; Unix sockets never do.
     #[must_use]
     pub fn with_client_certificate(self, certificate: PathBuf, key: PathBuf) -> Self {
         Self { client_certificate: Some([certificate, key]), always_verified: true, ..self }

@@ -12,14 +12,16 @@ pub(super) const VISIBLE_COUNT: f64 = 3.5;
 const FITTED_UNITS: f64 = 50.0;
 const FITTED_UNITS_PER_NOISE: f64 = 20.0;
 
-/// A first bin that adds this much to the chi-square belongs to the distribution's body, and is left out of the fit.
+/// If the lowest fitted bin adds at least this much to the fit's chi-square, that bin belongs to the distribution's
+/// body, and is left out of the fit.
 const MAX_BIN_MISFIT: f64 = 4.0;
 
 /// The number of standard deviations that [`Tail::excess`] allows for. It is large because the extreme records of real
 /// tables follow a fitted tail only roughly.
 const EXCESS_DEVIATIONS: f64 = 4.0;
 
-/// A Pareto tail: `units * (start / norm)^index` units exceed a norm between `start` and `end`.
+/// A Pareto tail: for any `norm` between `start` and `end`, the number of privacy units whose score norm exceeds `norm`
+/// is `units * (start / norm)^index`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Tail {
     start: f64,
@@ -29,8 +31,9 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    /// Fits a tail to the last significant bins and all later bins. The bins' ends are multiples of `scale`, and `end`
-    /// is the largest plausible norm. Returns `None` if only the first bin, which has no lower end, is significant.
+    /// Fits a tail to the last significant bins and all later bins. Bin `i` ends at the norm `scale * norm_bin_end(i)`,
+    /// `noise` is the standard deviation of each count's noise, and `end` is the largest plausible norm. Returns `None`
+    /// if only the first bin, which has no lower end, is significant.
     pub fn fit(bins: &[f64], noise: f64, scale: f64, end: f64) -> Option<Self> {
         let last = (1..NORM_BINS).rfind(|bin| {
             // Noise alone occasionally lifts a single bin, so the bin before it must not look empty.
@@ -112,7 +115,7 @@ mod tests {
         // mean is 1 and whose mean square is 4.
         let tail = Tail { start: 1.0, end: 1e12, units: 72.0, index: 3.0 };
         assert!((tail.excess(2.0) - libm::hypot(9.0, 6.0 * EXCESS_DEVIATIONS)).abs() < 1e-9);
-        // Above the norm 6, the mean total is 1 and limits the deviation.
+        // Above the norm 6, the mean total is 1, and the standard deviation is capped at that mean.
         assert!((tail.excess(6.0) - libm::hypot(1.0, EXCESS_DEVIATIONS)).abs() < 1e-9);
         assert!(tail.excess(2e12).abs() < f64::EPSILON);
     }

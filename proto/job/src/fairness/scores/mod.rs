@@ -1,5 +1,5 @@
 //! The attribution round, which estimates how the fairness gap between two groups would change without each agency's
-//! records and counts them by group and label.
+//! records. The round also counts each agency's records by group and label.
 //!
 //! Each agency writes into its own coordinates and zeros into the others. As in every round, a record is hidden by the
 //! honest agencies' noise in the same coordinate.
@@ -13,8 +13,9 @@ use crate::model::state::ModelState;
 use crate::plan::Plan;
 use crate::spec::JobSpec;
 
-/// Coordinates per agency: the sum of scores, the negative and positive counts of the gap's first (higher) group, those
-/// of its second group, and the count of all other records.
+/// Coordinates per agency: the sum of scores, the numbers of records with a negative and with a positive label in the
+/// group with the higher mean prediction, the same two numbers for the other compared group, and the count of all other
+/// records.
 const COORDINATES_PER_AGENCY: usize = 6;
 
 /// Computes a record's influence score and its contribution to the attribution round.
@@ -39,8 +40,7 @@ pub struct Attribution {
     /// Whether only the ranking is meaningful. For a network only the last layer is analysed, so retraining would
     /// change the gap by more.
     pub is_ranked_only: bool,
-    /// Agencies, starting with the one whose removal would shrink the gap most. Those indistinguishable from noise come
-    /// last.
+    /// Agencies, starting with the one whose removal would shrink the gap most. Agencies without a `change` come last.
     pub agencies: Vec<AgencyPart>,
 }
 
@@ -53,14 +53,14 @@ pub struct AgencyPart {
     /// Estimated change of the gap without the agency's records; negative if it would shrink. The 95 % interval holds
     /// simultaneously for all agencies. It always covers noise. It also covers approximation error, unless
     /// `is_ranked_only` is set or the manifest's [`Version`](crate::Version) ignores clipping. Absent if the agency's
-    /// records are indistinguishable from noise or it missed the round.
+    /// record count is indistinguishable from noise or the agency missed the round.
     pub change: Option<Interval>,
     /// The share of positive labels among the agency's records in each of the two groups, with a 95 % interval that
     /// covers noise and holds simultaneously for all agencies.
     pub positives: [Option<Interval>; 2],
 }
 
-/// An agency's sum of scores and its record counts, after dividing out the round's weights.
+/// An agency's sum of scores and its record counts, divided by `PRIMARY_WEIGHT` and `SECONDARY_WEIGHT` respectively.
 struct AgencySums<'a> {
     agency: &'a String,
     score: f64,
@@ -81,8 +81,9 @@ impl Scores {
     }
 
     /// Returns the estimated change of the gap if a training record is removed; a negative score means that the record
-    /// widens the gap. `x` is the last layer's input without the 1, and `p` the predicted probability; the score is 0
-    /// if either is not finite. Scores are clamped as in the round, so they add up to the agency's sum.
+    /// widens the gap. `x` is the last layer's input without the trailing constant 1 for the bias, and `p` the
+    /// predicted probability; the score is 0 if either is not finite. Scores are clamped as in the round, so they add
+    /// up to the agency's sum.
     #[must_use]
     pub fn score(&self, x: &[f32], p: f64, label: bool) -> f64 {
         let inputs = self.direction.inputs(x).filter(|_| (0.0..=1.0).contains(&p));
@@ -113,8 +114,8 @@ impl Scores {
         out: &mut [f64],
     ) {
         let max_score = self.influence.as_ref().map_or(1.0, |influence| influence.max_score);
-        // The score is in `[-1, 1]` for any clip norm. With one count, `PRIMARY_WEIGHT` and `SECONDARY_WEIGHT` bound
-        // the norm by 1.
+        // The score is in `[-1, 1]` for any clip norm. A record adds to only one count, so its squared norm is at most
+        // `PRIMARY_WEIGHT^2 + SECONDARY_WEIGHT^2 = 1`.
         let score = (self.score(x, p, label) / max_score).clamp(-1.0, 1.0);
         let count_index = match self.direction.gap.side(groups) {
             Some(side) => 2 * side + usize::from(label),
@@ -186,8 +187,8 @@ impl<'a> AgencySums<'a> {
     }
 }
 
-/// Sums records and scores over agencies, skipping those whose count is within the noise and which may not have taken
-/// part.
+/// Sums records and scores over agencies, skipping those whose count is within the noise, because such an agency may
+/// have missed the round.
 fn total(agencies: &[AgencySums<'_>], noise: f64) -> (f64, f64) {
     let present = agencies.iter().filter(|agency_sums| {
         exceeds_noise(agency_sums.records(), noise, agency_sums.counts.len())
@@ -256,7 +257,8 @@ fn positives(
     exceeds_noise(records, noise, 2).then_some(Interval { value, low, high })
 }
 
-/// Whether a sum of `counts` noisy counts exceeds its noise.
+/// Whether `records`, a sum of `counts` noisy counts, is at least 1 and at least `MIN_SIGNAL_TO_NOISE` standard
+/// deviations of that sum's noise. `noise` is the standard deviation for one count.
 fn exceeds_noise(records: f64, noise: f64, counts: usize) -> bool {
     records >= (MIN_SIGNAL_TO_NOISE * noise * (counts as f64).sqrt()).max(1.0)
 }

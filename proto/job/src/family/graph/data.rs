@@ -86,7 +86,7 @@ impl Graph {
         Err(SpecError::new("model.steps", problem))
     }
 
-    /// Checks that inputs are tokens exactly if the data is text.
+    /// Checks that all inputs are tokens if the data is text, and that none are otherwise.
     fn check_kinds(&self, data: &DataSpec) -> Result<(), SpecError> {
         let is_text = data.text.is_some();
         let mismatched_input =

@@ -27,7 +27,7 @@ pub struct Fairness {
     /// Verdict and metrics; absent if the job ended before its fairness round.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checked: Option<GateResult>,
-    /// Probability from which a record is predicted positive.
+    /// Probability at or above which a record is predicted positive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub threshold: Option<f64>,
     /// Each agency's estimated effect on the gap between groups; absent if not requested or not computable. Never

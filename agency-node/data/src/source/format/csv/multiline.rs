@@ -2,22 +2,23 @@
 //!
 //! Under RFC 4180 a row starts where the previous one ends, so one stray quotation mark turns all rows up to the next
 //! mark into a single cell. One row could then change a result by far more than the sensitivity to which the noise is
-//! calibrated. Under these rules, each line alone determines whether it starts a row, and such a line terminates any
-//! quoted cell that is still open:
+//! calibrated. Under these rules, each line alone determines whether it starts a row, and a line that starts a row
+//! terminates any quoted cell that is still open:
 //!
 //! - With `whole_rows`, a line that has all cells of a row is a row. A row is then read identically whichever rows are
 //!   added, changed or removed around it, so its author can affect only that row.
-//! - In narrow tables, continuation lines may look like rows. If every row has a quoted cell (`quoted`), they can still
-//!   be recognised: writers double each quotation mark within a cell, so an apparent quoted cell on a continuation line
-//!   contains nothing but quotation marks.
+//! - In narrow tables, continuation lines may look like rows. If every row has a quoted cell (`quoted`), continuation
+//!   lines can still be recognised: writers double each quotation mark within a cell, so an apparent quoted cell on a
+//!   continuation line contains nothing but quotation marks.
 //! - In other narrow tables, only lines that open a quoted cell are certain to start a row. One row still cannot affect
 //!   properly quoted rows, because each closing mark has its own opening mark. Only two rows with stray marks can
 //!   absorb the rows between them. They absorb at most `rows` rows, the largest number of row-like lines that any cell
 //!   had at registration.
 //!
 //! In that last case a rule can only bound the effect of a row, not eliminate it. Take k lines that are valid rows,
-//! between a line that opens a quoted cell and one that closes it. If such cells are supported at all, that is one row,
-//! and without the two lines it is k rows. So one of the two lines changes the count by at least (k - 1) / 2.
+//! between a line that opens a quoted cell and one that closes it. If such cells are supported at all, all k + 2 lines
+//! form one row; without the opening and closing lines there are k rows. So one of the two lines changes the count by
+//! at least (k - 1) / 2.
 //!
 //! A cell whose lines contradict the rule invalidates only its own row. Registration stores the `quoted` rule if it
 //! fits the file (`evidence.rs`), and otherwise a [`super::Quoting`]. The other rules remain for datasets that were
@@ -78,7 +79,7 @@ impl OpenEnds {
 const DEFAULT_MAX_LINES: u64 = 1000;
 
 impl TextRule {
-    /// Returns all candidate rules, strongest first. Their line limits are filled in from the file later.
+    /// Returns all candidate rules in order of preference. Their line limits are filled in from the file later.
     pub(super) fn all() -> impl Iterator<Item = Self> {
         let ends = [OpenEnds::Later, OpenEnds::None, OpenEnds::All];
         // The combinations of `whole_rows` and `loose_marks`.
