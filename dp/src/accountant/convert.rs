@@ -17,11 +17,10 @@ pub struct Epsilon {
     pub order: u32,
 }
 
-/// Smallest epsilon over all orders:
-/// `min_a [ R(a) + ln((a-1)/a) - (ln delta + ln a)/(a-1) ]`, never below 0
-/// (Canonne, Kamath, Steinke, "The discrete Gaussian for differential privacy", 2020,
-/// proposition 12). Choosing the order afterwards is sound for a curve that was fixed beforehand;
-/// an adaptive budget must commit to one order.
+/// Smallest epsilon over all orders: `min_a [ R(a) + ln((a-1)/a) - (ln delta + ln a)/(a-1) ]`, never below 0 (Canonne,
+/// Kamath, Steinke, "The discrete Gaussian for differential privacy", 2020, proposition 12). `R(a)` is the curve's
+/// value at order `a`. Minimising over the orders is sound only if the curve was fixed before any release. A budget
+/// whose charges may depend on earlier results must commit to one order in advance.
 ///
 /// # Errors
 /// If `delta` is not in (0, 1).

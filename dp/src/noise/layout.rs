@@ -5,7 +5,8 @@ use crate::error::{DpError, check_range};
 /// Largest sigma served by one table.
 const SINGLE_TABLE_MAX: f64 = 1024.0;
 
-/// Smoothing parameter. It limits the stride k of a two-draw sample `x1 + k * x2`: `1 + k^2 <= sigma / SMOOTHING`.
+/// Smoothing parameter. It limits the stride k of a two-draw sample `x1 + k * x2`: `1 + k^2 <= sigma / SMOOTHING`. With
+/// this value, combining the draws adds less than 2^-128 to the total variation distance (derived in `mod.rs`).
 const SMOOTHING: f64 = 2.13;
 
 /// How far a table reaches, in units of its sigma: `exp(-13.4^2 / 2) < 2^-129`.
@@ -51,8 +52,8 @@ pub(super) fn table_radius(table_sigma: f64) -> u32 {
 /// 2^-128.
 const ULP_128: f64 = 1.0 / (18_446_744_073_709_551_616.0 * 18_446_744_073_709_551_616.0);
 
-/// A conservative bound on a table's total variation: half the sum of the errors in all probabilities. These are 2^-128
-/// per entry, twice that for the value 0, and the mass of the omitted tails.
+/// A conservative bound on a table's total variation: half the sum of the errors in all probabilities. The errors are
+/// 2^-128 per table entry, twice that for the sample value 0, and the mass of the omitted tails.
 fn table_variation(table_sigma: f64) -> f64 {
     (2.0 * f64::from(table_radius(table_sigma)) + 8.0) * ULP_128
 }

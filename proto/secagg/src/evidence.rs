@@ -18,9 +18,9 @@ use crate::shamir::Interpolation;
 
 /// Signed frames that together prove which party violated the protocol, even if other parties lie.
 ///
-/// Only [`Evidence::AlteredRelay`] can be rebutted. A dealer that signed two commits can collude with a holder to
-/// present an honest aggregator's relay with the other commit. The aggregator then presents the dealer's
-/// [`Evidence::Equivocation`].
+/// Only [`Evidence::AlteredRelay`] can be rebutted. A dealer that signed two commits can collude with a holder to frame
+/// an honest aggregator, by presenting the relay made from the first commit together with the second commit. The
+/// aggregator rebuts this by presenting both commits as the dealer's [`Evidence::Equivocation`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Evidence {
     /// Two different messages of one kind in one context by one party.

@@ -2,7 +2,7 @@
 //! decision.
 //!
 //! Column bounds and category values are taken from the table. The job file states this in `bounds_from`, because
-//! differential privacy does not cover them.
+//! differential privacy does not cover those bounds and values.
 
 mod decide;
 mod detect;
@@ -139,7 +139,7 @@ fn draft_prediction(
     let tables = drafting.plan.tables(&options.tables, &names);
     tables.check().map_err(|problem| {
         drafting.table_error(&format!(
-            "too many rare classes or non-numeric values to leave out; clean the table first ({problem})"
+            "there are too many rare classes or non-numeric values to exclude them automatically; clean the table first ({problem})"
         ))
     })?;
     let (feature_count, excluded_count) = (draft.features.len(), draft.left_out.len());
@@ -195,7 +195,7 @@ fn report_lines(drafted: &DraftContents, job: &Path, scenario: &Path) -> Vec<Str
     let results = scenario.with_file_name("results");
     lines.extend([
         format!(
-            "{}: {}. The options in brackets change a decision",
+            "{}: {}. To change a decision above, use the option in brackets after it",
             job.display(),
             drafted.summary
         ),

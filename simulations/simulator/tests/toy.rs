@@ -34,7 +34,8 @@ fn run(out: &Path, change: impl FnOnce(&mut Scenario)) -> Summary {
     try_run(out, false, change).unwrap()
 }
 
-/// Runs the scenario with baselines, which take longer than the federation.
+/// Runs the scenario and also trains the pooled and single-agency baseline models, which takes longer than the
+/// federated training.
 fn run_with_baselines(out: &Path, change: impl FnOnce(&mut Scenario)) -> Summary {
     try_run(out, true, change).unwrap()
 }

@@ -1,8 +1,9 @@
-//! Merges two accounts that turn out to cover the same people.
+//! Merges two privacy budget accounts whose datasets turn out to cover the same people.
 //!
-//! The charges are summed, and the tighter terms apply to the sum. The merged terms are chosen so that both accounts'
-//! amounts remain valid bounds ([`AccountTerms::joined`]). If an account without Gaussian accounting has any charges,
-//! the sum has no bound in Gaussian differential privacy, and the merged account continues with Renyi accounting.
+//! The charges are summed, and the stricter terms (the limits on epsilon and delta, and the accounting parameters)
+//! apply to the sum. The merged terms are chosen so that both accounts' recorded charges remain valid upper bounds on
+//! the privacy loss ([`AccountTerms::joined`]). If an account without Gaussian accounting has any charges, the sum has
+//! no bound in Gaussian differential privacy, and the merged account continues with Renyi accounting.
 
 use tributary_dp::account::{AccountTerms, round_up};
 use tributary_ledger::Entry;
@@ -12,8 +13,8 @@ use super::account::BudgetAccount;
 use super::{BudgetEntry, BudgetError, BudgetLedger, BudgetLimit, MergeError, unknown_dataset};
 
 impl BudgetLedger {
-    /// Merges the account of `dataset` into that of `target_dataset`, together with its spending and all datasets that
-    /// share it.
+    /// Merges the account of `dataset` into that of `target_dataset`, which takes over the source account's spending
+    /// and all datasets that share the source account.
     ///
     /// # Errors
     /// [`BudgetError::UnknownDataset`] or [`BudgetError::Merge`].
@@ -83,7 +84,7 @@ impl BudgetLedger {
         Ok(())
     }
 
-    /// Merges the accounts that are merged in a later state of the same ledger.
+    /// Applies to `self` every merge of accounts that is recorded in `later`, a later state of the same ledger.
     pub(super) fn with_merges_from(mut self, later: &Self) -> Self {
         for (dataset, account) in &later.shared {
             self.move_account(dataset, account);
@@ -143,8 +144,8 @@ fn merged_limit(source: &BudgetAccount, target: &BudgetAccount) -> BudgetLimit {
     BudgetLimit::from_terms(merged, source.limit.unit)
 }
 
-/// Returns whether `limit` is at least as strict as the account's terms, and its existing charges remain valid under
-/// it.
+/// Returns whether `limit` is at least as strict as the account's terms, and the account's existing charges remain
+/// valid under `limit`.
 fn is_at_least_as_strict(limit: &BudgetLimit, account: &BudgetAccount) -> bool {
     let old = &account.limit;
     limit.epsilon <= old.epsilon

@@ -9,7 +9,8 @@ use super::error::{ApprovalError, VersionError};
 use super::statement::{Approval, SignedApproval, parse_time};
 use crate::policy;
 
-/// The dataset version in an approval that covers every version. It is not valid for a job.
+/// The dataset version in an approval that covers every version. Only an approval of a study or project may use this
+/// value; an approval of a single job must name one version.
 pub const ANY_VERSION: &str = "any";
 
 /// The start of a hint that names the command to show a pending request. The request's hash and a closing backtick
@@ -186,7 +187,8 @@ impl ApprovalSubject<'_> {
         }
     }
 
-    /// Rejects an approval if the job reads a column that the dataset card has hidden since the approval was signed.
+    /// Rejects an approval if the job reads a column that the dataset card hides now but did not hide when the approval
+    /// was signed.
     fn check_hidden_columns(&self, approval: &Approval) -> Result<(), ApprovalError> {
         let Some(hidden_at_signing) = &approval.hidden else { return Ok(()) };
         let newly_hidden: Vec<String> = self

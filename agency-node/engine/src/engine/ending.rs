@@ -1,7 +1,7 @@
 //! Checks the aggregator's claim that a job is completed against the certified sums.
 //!
-//! The aggregator may end a job at any time, which is harmless. It must not falsely report a job as completed, or as
-//! stopped early by its evaluations.
+//! The aggregator may end a job at any time, which is harmless. The aggregator must not falsely report that a job
+//! completed all rounds, or that the job's evaluations met the rule for early stopping.
 
 use tributary_secagg::ResultQc;
 use tributary_wire::session::{JobEnd, JobOutcome};
@@ -34,7 +34,7 @@ impl ActiveJob {
             Some(Ok(last_round)) if last_round.state_hash != local_state_hash => None,
             Some(Ok(_)) if self.plan().next(self.state()).is_none() => None,
             Some(Ok(_)) => Some(format!(
-                "{completed} of {rounds} rounds are certified, and their sums do not end the job"
+                "{completed} of {rounds} rounds are certified, and their sums do not justify stopping early"
             )),
         }
     }

@@ -178,8 +178,9 @@ fn read_consistently<T>(
         || (source.version)().map_err(|error| DatasetProblem::Unreadable(error.to_string()));
     let mut version_before = version()?;
     for _ in 0..MAX_READ_ATTEMPTS {
-        // Only the file, header or specification can cause a failure, so an offer cannot be used to probe a record.
-        // The details of a mismatch still stay at the agency.
+        // A read can fail because of the file as a whole, its header or the job's specification, but not because of a
+        // record's values. The aggregator therefore cannot probe a record by offering a job. The details of a mismatch
+        // still stay at the agency.
         let read_result = match read() {
             Err(unreadable @ DatasetProblem::Unreadable(_)) => return Err(unreadable),
             // Hold back a schema mismatch until the version is confirmed to be unchanged, because a half-written file

@@ -30,7 +30,7 @@ pub struct Agency<'a> {
     pub identity: &'a Identity,
     /// The agency's records.
     pub data: &'a Dataset,
-    /// The agency's client state.
+    /// The values that the agency keeps privately between rounds: its SCAFFOLD control variate or personalised layers.
     pub client_state: Option<&'a [f32]>,
 }
 
@@ -38,7 +38,7 @@ pub struct Agency<'a> {
 pub struct Addend {
     /// The quantised values, as fixed-point integers at the release's scale.
     pub values: Vec<i64>,
-    /// The client state that applies if this contribution is in the sum.
+    /// The agency's client state for the next round, to be adopted only if this contribution is in the sum.
     pub client_state: Option<Vec<f32>>,
 }
 

@@ -23,7 +23,7 @@ pub(super) const VERSION: u32 = 4;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Start {
     pub(super) version: u32,
-    /// The compute resources that the program may use.
+    /// The compute resources that the trainer process may use.
     pub(super) compute: Compute,
     /// The folder of base models, which holds the only data files that the trainer reads.
     pub(super) assets: Option<PathBuf>,
@@ -76,13 +76,14 @@ pub struct Usage {
     pub gpu_bytes: Option<u64>,
 }
 
-/// The header of a call. Its arrays follow in the order of the length fields.
+/// The header of a call. The call's arrays follow the header in the order `parameters`, `values`, `labels`, `units`;
+/// the fields of those names hold the arrays' lengths.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Call {
     pub(super) network: Network,
     pub(super) method: Method,
-    /// Whether several token sequences may share a forward pass. A program that ignores this field
-    /// computes each separately.
+    /// Whether several token sequences may share a forward pass. A trainer that ignores this field runs one forward
+    /// pass per sequence.
     #[serde(default)]
     pub(super) batched: bool,
     /// Whether the call may add records to the trainer's cache. This is set per call, because jobs can share a trainer.

@@ -7,7 +7,7 @@ use std::sync::{Condvar, Mutex, PoisonError};
 /// Admits a limited number of threads in order of arrival.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// The numbers of arrivals and departures.
+    /// The total numbers of calls of `enter` (arrivals) and of dropped permits (departures).
     counts: Mutex<(u64, u64)>,
     released: Condvar,
 }

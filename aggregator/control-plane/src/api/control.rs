@@ -115,7 +115,8 @@ impl Control for ControlService {
         request: Request<v1::SubmitJobRequest>,
     ) -> Reply<v1::SubmitJobReply> {
         let (caller, parsed): (_, SubmitJob) = parse_request(request)?;
-        // `open_job_toml` is the job file before defaults were chosen. An older client sends only the resolved file.
+        // `open_job_toml` is the job file before defaults were chosen. An older client sends only `job_toml`, in which
+        // the defaults are already filled in.
         let job_toml = parsed.open_job_toml.as_ref().unwrap_or(&parsed.job_toml);
         let mut spec = JobSpec::from_toml(job_toml).map_err(malformed)?;
         if parsed.open_job_toml.is_none() {
@@ -198,7 +199,7 @@ impl Control for ControlService {
                  token` there",
             ));
         }
-        // Reload the authorities, because the service may not have noticed a rotation yet.
+        // Reload the certificate authorities, because the service may not have noticed a rotation yet.
         let authorities = Authorities::load(&self.dir).map_err(data_dir_error)?;
         let authority = authorities.serving().fingerprint();
         let actor = self.actor(&caller);
@@ -233,7 +234,7 @@ impl Control for ControlService {
     ) -> Reply<v1::OpenPortalReply> {
         let caller = Caller::from_request(&request)?;
         let member = caller.member().ok_or_else(|| {
-            Status::failed_precondition("`aggregator role link` creates links on this machine")
+            Status::failed_precondition("on the aggregator's own machine, create a portal sign-in link with `aggregator role link`")
         })?;
         let (address, actor) = (self.portal.as_deref(), self.actor(&caller));
         let link =

@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 #[serde(try_from = "String", into = "String")]
 pub struct Lifetime(Duration);
 
-/// Minimum lifetime. With a shorter one, a member could not renew in time.
+/// Minimum lifetime. With a shorter one, a member could not renew its certificate before it expires.
 const MIN_LIFETIME: Duration = Duration::from_secs(10);
-/// Maximum lifetime, which public certificate authorities allowed for many years.
+/// Maximum lifetime: 825 days, a former limit for certificates from public certificate authorities.
 const MAX_LIFETIME: Duration = Duration::from_secs(825 * 24 * 3600);
 
 impl Lifetime {

@@ -42,7 +42,8 @@ impl ProjectAgencies {
     }
 }
 
-/// Returns a study's project and dataset, or `None` for a charter or a study outside all projects.
+/// Returns a study's project and dataset, or `None` for a study outside all projects and for a charter (the study that
+/// an agency approves to join a project).
 fn key(study: &Study) -> Option<(String, String)> {
     let project = study.project.clone().filter(|_| !study.charter)?;
     Some((project, study.dataset.clone()))

@@ -36,7 +36,7 @@ struct Term<'a> {
 }
 
 impl Term<'_> {
-    /// Returns the estimate and the ends of its interval, as ratios if `is_ratio`.
+    /// Returns the estimate and the ends of its interval, exponentiated to odds, rate or hazard ratios if `is_ratio`.
     fn interval(&self, is_ratio: bool) -> Option<[f64; 3]> {
         let (estimate, std_error) = self.result.ok()?;
         let interval = [estimate, estimate - Z_95 * std_error, estimate + Z_95 * std_error];
@@ -95,7 +95,7 @@ pub(super) fn format_number(value: f64, width: f64) -> String {
     }
 }
 
-/// Returns the header and the named fields of each object.
+/// Returns CSV rows: the header `columns`, then one row per object with the fields that `columns` names.
 pub(super) fn to_csv(columns: &[&str], objects: &[Value]) -> Vec<Vec<String>> {
     let cell = |value: &Value| match value {
         Value::Null => String::new(),

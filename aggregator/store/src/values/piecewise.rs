@@ -1,8 +1,8 @@
 //! Writes a large value (a round sum or model state) piece by piece, without holding all of it in memory.
 //!
 //! Neither database accepts a value above 1 GB. The first piece is stored in `published_sum.lanes` or `state.bytes`,
-//! and the remaining pieces in the `piece` table. A small value, or one that an early version wrote whole, has no rows
-//! in that table.
+//! and the remaining pieces in the `piece` table. A small value, or one that an early version of Tributary wrote whole,
+//! has no rows in that table.
 
 use std::io;
 
@@ -35,9 +35,9 @@ impl PiecewiseValue for Vec<u8> {
     }
 }
 
-/// Replaces the value stored under `value_key`. Records its `objects` if it was uploaded, and otherwise splits it into
-/// pieces of `piece_size` bytes and stores all but the first. Returns the first piece (empty for an uploaded value),
-/// which the caller stores.
+/// Replaces the value stored under `value_key`. If the value was uploaded to the object store, records the `objects`
+/// that hold it. Otherwise splits the value into pieces of `piece_size` bytes and stores all but the first. Returns the
+/// first piece (empty for an uploaded value), which the caller stores.
 pub(crate) async fn write(
     tx: &mut Transaction,
     (job, value_key): (&str, &str),

@@ -6,7 +6,9 @@ use tributary_job::{JobSpec, LabelRange, ModelState, Wording};
 use super::metrics::{Figure, figure};
 use crate::legacy;
 
-/// Converts an evaluation to the label's unit. Empty for other label types or if noise hides the result.
+/// Converts an evaluation to the label's unit. Empty unless the label is a number or a count. A metric that the
+/// evaluation lacks is omitted. `pointwise` and `simultaneous` hold the same metrics, with confidence intervals that
+/// hold individually and jointly, respectively.
 pub(super) fn figures(
     (spec, state): (&JobSpec, &ModelState),
     (pointwise, simultaneous): (&EvaluationMetrics, &EvaluationMetrics),
@@ -30,10 +32,12 @@ pub(super) fn figures(
             wording.pick("squared units of the label", legacy::SQUARED_ERROR_UNIT),
         ]
     };
-    // `misses` contains the regression metrics: the absolute error and the explained share.
+    // `misses` contains the regression metrics: the mean absolute error, and R squared or (for counts) the explained
+    // deviance.
     let errors = pointwise.misses.zip(simultaneous.misses);
     let intervals = errors
         .and_then(|(pointwise, simultaneous)| pointwise.explained.zip(simultaneous.explained));
+    // The wording of model cards is fixed. "These means" are the measured mean errors of the model and the baseline.
     let explained_share = intervals.map(|intervals| {
         figure(
             explained,

@@ -46,7 +46,7 @@ pub(super) trait Phase {
     /// Allows one more concurrent upload, because a slow upload is blocking the rest.
     fn widen_uploads(&mut self) {}
 
-    /// Returns the next chunk expected from a node, if it is uploading.
+    /// Returns the index of the next chunk expected from a node, if the node is uploading its masked vector.
     fn next_chunk(&self, _: NodeIndex) -> Option<u32> {
         None
     }
@@ -185,7 +185,8 @@ impl AttemptState {
         self.present = self.present.difference(&late);
     }
 
-    /// Returns the largest subset in which every node has enough holders of its shares.
+    /// Returns the largest subset of `set` that contains, for each of its nodes, at least `shamir_t` holders of that
+    /// node's shares. Only the sum over such a subset can be unmasked.
     pub(super) fn openable(&self, set: NodeSet) -> NodeSet {
         self.graph.openable_subset(set, self.config.roster.thresholds.shamir_t)
     }

@@ -9,11 +9,11 @@ const EXPLAINED_SHARE: f64 = 0.98;
 /// Minimum number of rows in a class, or outside the majority class, for evidence of leakage.
 const MIN_ROWS: usize = 10;
 
-/// A column with at least this many values may identify persons.
+/// A column with at least this many distinct values may identify persons.
 pub(crate) const MANY_VALUES: usize = 30;
 
-/// If the gap between classes exceeds this fraction of a column's range, they are natural clusters rather than the
-/// result of thresholding that column.
+/// If every gap between the values of adjacent classes exceeds this fraction of a column's range, the classes count as
+/// natural clusters rather than the result of thresholding that column.
 const WIDE_GAP: f64 = 0.15;
 
 /// The target in the sampled rows.
@@ -29,8 +29,8 @@ pub(crate) struct Outcomes {
 pub(crate) enum Leak {
     /// The column is the target in another form.
     Derived,
-    /// The column has many values, and the rows of each have the same target. This is typical of an identifier of
-    /// persons who have several rows.
+    /// The column has many distinct values, and rows with the same value have the same target. This is typical of an
+    /// identifier of persons who have several rows.
     ConstantPerValue,
     /// The classes form separate clusters in the column, which can also happen with a legitimate feature.
     Separates,

@@ -1,8 +1,8 @@
 //! Decides whether a job may run now: by a steward's decision, by the policy's bounds for automatic approval, or
 //! because no approval is required.
 //!
-//! The verdict is a pure function of its inputs. Any refusal ends a job, and an approval that fails any check is
-//! treated as absent.
+//! The verdict is a pure function of its inputs. A refusal by any one steward ends a job, and an approval that fails
+//! any check is treated as absent.
 
 use time::OffsetDateTime;
 use tributary_job::{JobSpec, Operation};
@@ -30,8 +30,8 @@ pub struct JobCase<'a> {
     pub epsilon: Option<f64>,
     /// Number of secure aggregation rounds.
     pub rounds: u32,
-    /// Returns the account's epsilon over the last 365 days including this job, or `None` if the job is already in the
-    /// budget ledger. Called only if the policy sets a yearly bound.
+    /// Returns the epsilon charged to the dataset's budget account over the last 365 days, including this job's cost,
+    /// or `None` if the job is already in the budget ledger. Called only if the policy sets a yearly bound.
     pub yearly_epsilon: &'a dyn Fn() -> Option<f64>,
     /// The latest time that this node has observed. If it is `None`, nothing with an expiry time is valid.
     pub now: Option<OffsetDateTime>,
@@ -136,8 +136,8 @@ impl std::fmt::Display for ApprovalBasis {
 }
 
 impl JobCase<'_> {
-    /// Returns the job as the subject of an individual approval. `hidden` lists its columns that the dataset card
-    /// hides.
+    /// Returns the job as the subject of an individual approval. `hidden` lists the columns that the job reads and the
+    /// dataset card hides.
     pub(super) fn subject(&self, hidden: Vec<String>) -> ApprovalSubject<'_> {
         ApprovalSubject {
             agency: self.agency,
@@ -199,7 +199,7 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
     }
     let (card, is_query) = (case.effective_card(consent), case.spec.query.is_some());
     let columns = ColumnCheck { policy, spec: case.spec, card: &card };
-    // No approval lets a query read a hidden column, because the answer directly reveals its contents.
+    // No approval lets a query read a hidden column, because the answer directly reveals the column's contents.
     if let Some(hidden) = columns.describe_hidden().filter(|_| is_query && card.is_ok()) {
         return Verdict::HiddenColumn(hidden);
     }
@@ -270,7 +270,7 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
         };
         let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
         fallback_verdict = fallback_verdict.or(Some(Verdict::Pending(format!(
-            "{awaited_stewards}; with this job {} would spend more than epsilon {max_epsilon} a year, the limit for automatic approval",
+            "{awaited_stewards}; with this job, dataset {} would spend more than epsilon {max_epsilon} a year, the limit for automatic approval",
             case.spec.dataset
         ))));
     }

@@ -16,17 +16,18 @@ pub(super) struct PredictedRecord<'a> {
     pub(super) inputs: &'a [f32],
     /// The predicted probability.
     pub(super) probability: f64,
-    /// Whether a training sample would keep the record; [`Repair`] excludes some.
+    /// Whether the random subsampling of [`Repair`] keeps the record. Always true in a job without `[repair]`.
     pub(super) is_kept: bool,
 }
 
 /// Sums over privacy units the contributions that `add` computes from their records.
 ///
-/// A unit with several records contributes their mean, so it counts once. Clipping their sum instead would underweight
-/// people with a high predicted probability and bias every rate. `add` must itself keep a record within the release's
-/// clip norm: single-record units are not clipped. Clipping them would be slow, because the vector may have a thousand
-/// times more elements than one record contributes to. Chunks of records are summed separately, as the bound on the
-/// sum's floating-point error (`table_float_error`) assumes.
+/// A unit with several records contributes the mean of its records' contributions, so the unit counts once. Clipping
+/// the sum of those contributions instead would underweight people with a high predicted probability and bias every
+/// rate. `add` must itself keep a record's contribution within the release's clip norm, because nothing is clipped here
+/// when each record is its own unit. Clipping each record would be slow, because the vector may have a thousand times
+/// more elements than one record contributes to. Chunks of records are summed separately, as the bound on the sum's
+/// floating-point error (`table_float_error`) assumes.
 ///
 /// # Errors
 /// Returns the errors of `predict` and of clipping.

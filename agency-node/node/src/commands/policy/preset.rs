@@ -3,8 +3,8 @@
 use clap::ValueEnum;
 use tributary_job::Operation;
 
-/// A named policy. All of them require pinned keys, differential privacy for each record, and a steward's approval for
-/// anything but small queries.
+/// A named policy. All presets require that the other agencies' keys are pinned, and also require differential privacy
+/// for each record, and a steward's approval for anything but small queries.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, ValueEnum, serde::Deserialize, schemars::JsonSchema,
 )]
@@ -67,7 +67,8 @@ impl Preset {
              max_rounds = 1000\n\
              roster = \"pinned\"\n\
              terms = \"{terms}\"\n\n\
-             # Whether researchers see these limits, so that their jobs fit, and how much of the budget is left.\n\
+             # publish_limits shows researchers these limits, so that their jobs fit.\n\
+             # publish_budget also shows researchers the remaining budget.\n\
              publish_limits = {publish_limits}\n\
              # publish_budget = true\n\n\
              [approval]\n\

@@ -40,7 +40,7 @@ pub(super) struct Service {
     /// The cookie that holds a pending sign-in. It is `SameSite=Lax` so that the browser sends it on return from the
     /// provider.
     pending_sign_in: Cookie,
-    /// Marks a browser in which the last person signed out.
+    /// The cookie that marks a browser whose most recent user signed out.
     pub(super) signed_out: Cookie,
 }
 
@@ -61,7 +61,8 @@ pub(super) struct Steward {
 }
 
 impl Service {
-    /// Reads the configured files without contacting the provider.
+    /// Creates the service from the `[desk]` settings and the files that they name, without contacting the identity
+    /// provider.
     pub(super) fn new(dir: &DataDir, config: &DeskConfig) -> anyhow::Result<(Self, Option<Tls>)> {
         let files = config.certificate.as_ref().zip(config.key.as_ref());
         let tls = files.map(|(certificate, key)| {

@@ -1,5 +1,5 @@
-//! The layout of a fully trained encoder. Tensors are named as in Hugging Face's `BertForMaskedLM` and, except for the
-//! pooler, `BertForSequenceClassification`.
+//! The layout of a fully trained encoder. Tensors are named as in Hugging Face's `BertForMaskedLM` and
+//! `BertForSequenceClassification`, but the layout has no pooler layer.
 //!
 //! The output projection for masked tokens is tied to the word embedding.
 
@@ -27,8 +27,8 @@ pub(super) fn parameters(encoder: &Encoder, logits: Option<u64>) -> Option<u64> 
 
 /// Lays out the encoder with a classification head, or with the masked-token head if `logits` is `None`.
 ///
-/// Weights are uniform within `1 / sqrt(fan_in)`, which at width 768 approximates BERT's standard deviation of 0.02.
-/// Biases start at zero.
+/// Initial weights are uniform between `-1 / sqrt(fan_in)` and `1 / sqrt(fan_in)`, which at width 768 approximates
+/// BERT's standard deviation of 0.02. Biases start at zero.
 pub(super) fn layout(encoder: &Encoder, logits: Option<usize>) -> ParameterLayout {
     let mut layout = ParameterLayout::empty();
     let (width, hidden) = (encoder.width as usize, encoder.hidden as usize);

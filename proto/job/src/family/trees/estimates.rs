@@ -17,8 +17,8 @@ pub(super) const MIN_SHARE: f64 = 0.005;
 /// standard deviation of `noise`.
 pub(super) const PRIOR: (f64, f64) = (20.0, 2.0);
 
-/// The outcomes by which records are counted. A numeric label is split between two outcomes by its position between its
-/// bounds.
+/// The outcomes by which records are counted. A record with a numeric label counts as `1 - w` towards outcome 0 and as
+/// `w` towards outcome 1, where `w` rises from 0 at the label's lower bound to 1 at its upper bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcomes {
     /// The number of classes.
@@ -27,8 +27,9 @@ pub enum Outcomes {
     Number,
     /// A count label, with its number of label columns: 1, or 2 with an exposure.
     Count(usize),
-    /// A time to event, with the number of intervals. An earlier event counts more towards the second outcome; a
-    /// censored record counts towards the first by its follow-up time.
+    /// A time to event, with the number of intervals. Let `f` be the fraction of the intervals during which a record
+    /// was observed. A record with an event counts as `f / 2` towards outcome 0 (low risk) and as `1 - f / 2` towards
+    /// outcome 1 (high risk). A censored record counts as `f` towards outcome 0 only.
     Times(usize),
 }
 
@@ -51,8 +52,8 @@ impl Outcomes {
     }
 
     /// Returns the number of label statistics: count, sum and sum of squares for each label column. For time to event
-    /// they are the records last observed at each end point (including time 0) and the events per interval; a record
-    /// between two end points is split between them.
+    /// they are the number of records last observed at each interval boundary (including time 0) and the number of
+    /// events per interval; a record last observed between two boundaries counts partly towards each.
     #[must_use]
     pub fn moments(self) -> usize {
         match self {
