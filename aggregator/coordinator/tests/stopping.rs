@@ -11,7 +11,7 @@ use tributary_coordinator::record::{KIND_END, KIND_ROUND};
 const ALL_EVENTS: usize = 100_000;
 
 /// Settings for three training rounds, each followed by an evaluation. The nodes send zeros, so the metric never
-/// improves and the job stops after two.
+/// improves and the job stops after the second evaluation.
 const EARLY_STOPPING: &str = "\n[evaluation]\nbins = 4\nevery = 1\nkeep = \"best\"\n[evaluation.stopping]\n\
     metric = \"log_loss\"\npatience = 2\n";
 

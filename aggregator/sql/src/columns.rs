@@ -141,7 +141,7 @@ impl<'a> Columns<'a> {
         let (min, max) = (min as f64, max as f64);
         let column = column_name.to_owned();
         let time_column = Column::Time { column, part, min, max: distinct_upper_bound(min, max) };
-        // A date part gets a derived name, with apostrophes appended if that name is taken.
+        // A date part gets a name such as `extract(year, day)`, with apostrophes appended if that name is taken.
         let mut name = if part == TimePart::Unit(domain.unit) {
             column_name.to_owned()
         } else {

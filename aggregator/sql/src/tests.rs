@@ -500,7 +500,7 @@ proptest! {
         let words: Vec<&str> = words.into_iter().map(|word| WORDS[word]).collect();
         let text = format!("{head}{}", words.join(" "));
         if let Ok(spec) = try_compile(&text) {
-            // Every compiled query can be evaluated, or is rejected as too large.
+            // Validation may reject a compiled query as too large, but must not panic.
             let _ = spec.validate();
             prop_assert!(spec.layout().is_some(), "{text}");
             spec.describe_query();

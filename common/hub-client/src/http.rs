@@ -1,4 +1,4 @@
-//! One GET request to the hub: redirects, the token, and the classification of failures.
+//! One GET request to the Hugging Face Hub: redirects, the access token, and the classification of failures.
 //!
 //! The system's trust roots and proxies are used.
 

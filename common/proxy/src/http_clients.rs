@@ -1,4 +1,5 @@
-//! Applies the proxy variables to each request of a ureq agent, in place of ureq's own, different interpretation.
+//! Applies the proxy environment variables (such as `HTTPS_PROXY` and `NO_PROXY`) to each request of a ureq agent, in
+//! place of ureq's own, different interpretation.
 
 use std::io;
 use std::net::IpAddr;
@@ -12,7 +13,8 @@ use ureq::{Body, Proxy, ProxyProtocol, RequestExt as _, SendBody};
 use crate::address::{ProxyAddress, ProxyError};
 use crate::variables::{ProxyVariables, Scheme};
 
-/// How HTTPS to this machine is routed. Plain HTTP to it is always direct, because it may carry secrets.
+/// How HTTPS requests to a loopback address are routed. Plain HTTP requests to such an address always bypass the proxy,
+/// which could otherwise read secrets in them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loopback {
     /// Connect without a proxy.

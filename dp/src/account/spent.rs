@@ -1,7 +1,8 @@
 //! An amount of privacy budget under both accounting methods, Renyi and Gaussian differential privacy. Sums are never
 //! rounded down.
 
-/// The cost of releases that have no price in Gaussian differential privacy. It exceeds every limit.
+/// The value of `Spent::gaussian` for releases that have no known `mu^2` bound in Gaussian differential privacy. This
+/// value exceeds every budget limit.
 pub const UNPRICED: f64 = 1e9;
 
 /// The actual or maximum privacy cost of a set of noisy releases.

@@ -29,7 +29,7 @@ pub const MAX_PERSON_DETAILS: usize = 4;
 /// Maximum size of a study (a data access request) in bytes, both as canonical JSON and as a TOML file.
 pub const MAX_STUDY_BYTES: usize = 64 * 1024;
 
-/// Maximum number of project members, counting users and groups.
+/// Maximum number of project members, where each listed user or group counts as one.
 pub const MAX_PROJECT_MEMBERS: usize = 1000;
 /// Maximum length of a sign-in link for the portal, in characters.
 pub const MAX_LINK_CHARS: usize = 1024;
@@ -58,7 +58,7 @@ pub const MAX_AUTHORITIES: usize = 8;
 pub const MAX_JOB_BYTES: usize = 1024 * 1024;
 /// Maximum length of a job identifier, in characters.
 pub const MAX_JOB_NAME_CHARS: usize = 160;
-/// Maximum number of notes in a reply.
+/// Maximum number of notes (remarks for the user) in the aggregator's reply to a request, such as a job submission.
 pub const MAX_NOTES: usize = 8;
 /// Maximum validity of an enrolment token, in hours (one year).
 pub const MAX_TOKEN_HOURS: u32 = 366 * 24;

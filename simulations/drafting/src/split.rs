@@ -32,7 +32,7 @@ fn sites(site: &Column) -> Result<Vec<String>, String> {
     if site_values.len() > MAX_SITE_VALUES {
         let name = &site.name;
         return Err(format!(
-            "column {name:?} has too many values for agencies: name one that has fewer"
+            "column {name:?} has too many values for one agency per value: give --site a column with fewer values"
         ));
     }
     let large_sites = site_values.iter().filter(|value| value.rows >= SITE_LIMITS.1).count();
@@ -57,7 +57,7 @@ pub(super) fn merged_sites(site: &Column, agencies: usize) -> Option<Decision> {
     let (name, values) = (&site.name, site.values().count());
     let text = format!(
         "Column {name:?} has {values} values, which become {agencies} agencies: the rows of sites with fewer than {} rows, or \
-         beyond the {} largest, are given to the others. Edit `agencies` in the job to change that.",
+         beyond the {} largest, are spread over these agencies. Edit `agencies` in the job to change that.",
         SITE_LIMITS.1, SITE_LIMITS.0
     );
     (values > agencies).then(|| Decision::new(Topic::Rows, name, text))

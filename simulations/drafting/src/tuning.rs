@@ -20,7 +20,8 @@ const PROMPTS: [&str; 4] = ["instruction", "prompt", "question", "input"];
 /// Conventional column names for plain texts.
 const PLAIN: [&str; 2] = ["text", "content"];
 
-/// Chooses the columns and the agencies. Returns the draft, the column that names the agencies, and the decisions.
+/// Chooses the columns and the agencies. Returns the draft, the column that names the agencies, and the automatic
+/// choices to report to the user.
 pub(super) fn draft(
     options: &Options,
     file: &TableFile,
@@ -100,7 +101,7 @@ fn choose_texts(
     else {
         let names = join_truncated(names.iter().map(|name| format!("{name:?}")), ", ");
         return Err(format!(
-            "name the column with the texts, answers or conversations with --target; there are {names}. Conversations are \
+            "use --target to name the column of texts, answers or conversations; the columns are {names}. Conversations are \
              lists of messages in JSON lines, or JSON text in any other format"
         ));
     };

@@ -18,7 +18,7 @@ use crate::support::repo::Repo;
 pub enum Installation {
     /// The user's own installation, named by `LIBTORCH` now or at an earlier set-up.
     Own(PathBuf),
-    /// Made by an earlier set-up.
+    /// Assembled in the user's cache by an earlier `cargo xtask setup`.
     Cached(PathBuf),
     /// libtorch is missing and has to be assembled.
     Missing,
@@ -98,8 +98,8 @@ fn user_libtorch(variable: Option<PathBuf>, repo: &Repo) -> Result<Option<PathBu
     Ok(Some(full))
 }
 
-/// Returns the target of the repository's link if an earlier `LIBTORCH` set it, that is, if it is usable and was not
-/// made by a set-up.
+/// Returns the target of the repository's link if the user named that target in `LIBTORCH` at an earlier set-up. This
+/// is assumed of any usable libtorch that `cargo xtask setup` did not assemble.
 fn linked_earlier(repo: &Repo) -> Option<PathBuf> {
     let target = fs::read_link(repo.libtorch_link()).ok()?;
     (is_usable(&target) && target != home(repo) && !target.join(STAMP).exists()).then_some(target)

@@ -1,6 +1,6 @@
 //! Clip factors for the privacy units of a microbatch.
 //!
-//! This module is independent of the network and of how norms are computed.
+//! This module is independent of the model's architecture and of how norms are computed.
 
 use std::ops::Range;
 
@@ -10,7 +10,8 @@ use crate::numerics::clipping::Weighting;
 /// The weight (clip factor) of each row of one microbatch.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Weights {
-    /// Weight of each row of the padded microbatch; a row without one must contribute exact zeros.
+    /// Weight of each row of the padded microbatch; a row with `None` (padding, or part of a unit with a non-finite
+    /// gradient) must contribute exact zeros.
     pub rows: Vec<Option<f64>>,
     /// Number of units with a non-finite gradient.
     pub non_finite: usize,

@@ -103,7 +103,7 @@ impl Pass {
         self.backward(network, labels);
     }
 
-    /// As [`Pass::gradients`], with a sparse first layer that holds the inputs.
+    /// As [`Pass::gradients`], for sparse input rows, which the first layer `first` already holds.
     pub(super) fn sparse_gradients(
         &mut self,
         first: &SparseLayer,

@@ -65,7 +65,7 @@ impl Archive {
             if !successors.is_empty() {
                 let successors = successors.join(", ");
                 eprintln!(
-                    "{id} is not archived: its model is the starting point of {successors}, which is not archived"
+                    "{id} is not archived: its model is the starting point of {successors}, which must be archived first"
                 );
                 failed += usize::from(self.older_than.is_none());
                 continue;

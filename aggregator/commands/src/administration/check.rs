@@ -37,7 +37,7 @@ pub(super) fn check_machine(dir: &DataDir, config: &Config) -> anyhow::Result<Ve
     let (database, uses_sqlite) = (dir.database(), config.store.database.is_none());
     ensure!(
         !uses_sqlite || database.exists(),
-        "{} is missing: restore it, or the newest backup with `aggregator backup restore`",
+        "{} is missing: put the file back, or restore the newest backup with `aggregator backup restore`",
         database.display()
     );
     if let Some(why) = probe_write_error(dir.path()) {
@@ -165,8 +165,8 @@ fn check_file_permissions(dir: &DataDir) -> anyhow::Result<Vec<String>> {
         }
         if user != owner {
             warnings.push(format!(
-                "{path_text} belongs to user {user}, but the directory to {owner}: the service may be unable to \
-                 write it. Run commands as the service's user, and chown the file"
+                "{path_text} belongs to user {user}, but the directory to user {owner}: the service may be unable to \
+                 write the file. Run commands as the service's user, and chown the file"
             ));
         }
     }

@@ -112,7 +112,8 @@ async fn unlogged_events_are_appended_exactly_once() {
         .unwrap();
     let ended =
         |job: &str| AuditEvent::JobEnded { job: job.into(), complete: true, reason: String::new() };
-    // The service logs one job's end before the watchers detect it, and another after they have logged it.
+    // The service logs the end of job `a` before the watchers run, and tries to log the end of job `b` after the
+    // watchers have logged it. Neither end may appear twice.
     fixture.service.log_event(&store, ended("a")).await.unwrap();
     let (first_watcher, second_watcher) = (fixture.new_watcher(), fixture.new_watcher());
     tokio::try_join!(first_watcher.log_events(), second_watcher.log_events()).unwrap();

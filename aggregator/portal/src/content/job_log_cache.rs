@@ -1,7 +1,7 @@
 //! A cache of verified job logs, so that reloading a page parses only the new lines.
 //!
-//! The earlier lines are hashed again each time, because tampering can be detected only by reading them. This module is
-//! independent of the pages.
+//! The earlier lines are hashed again each time, because tampering can be detected only by reading them. This module
+//! does not depend on the code that renders the pages.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};

@@ -1,14 +1,16 @@
 //! Draws rows from the fitted mixture.
 //!
-//! The rows of each mixture class are a randomly shifted Kronecker sequence (quasi-Monte Carlo). Each row has the
-//! model's distribution, and counts over many rows are nearer to the model's than those of independent draws.
+//! The rows of each mixture component, called a class, are a randomly shifted Kronecker sequence (quasi-Monte Carlo).
+//! Each row has the model's distribution, and counts over many rows are nearer to the model's than those of independent
+//! draws.
 
 use tributary_analyses::marginals::{BinnedColumn, CellValue, Counts};
 
 use super::fit::{CLASSES, Mixture};
 use super::random::{Discrete, Random};
 
-/// Significant digits, relative to the width of its value range, of a number whose decimal places are unknown.
+/// If a column's decimal places are unknown, a number drawn from `low..=high` gets
+/// `max(0, floor(CONTINUOUS_DIGITS - log10(high - low)))` of them.
 const CONTINUOUS_DIGITS: f64 = 4.0;
 
 /// One value of a synthetic row.

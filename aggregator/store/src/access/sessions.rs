@@ -12,7 +12,7 @@ pub const MAX_SESSIONS: i64 = 32;
 /// A user's portal session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredSession {
-    /// Role and name.
+    /// The user's role and name, as in `researcher/ada`.
     pub member: String,
     /// The session's start time, in Unix seconds.
     pub since: i64,

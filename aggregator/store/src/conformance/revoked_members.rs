@@ -64,8 +64,8 @@ pub(super) async fn reused_name_inherits_no_jobs_or_studies(store: &Store) {
     let revoked_name = "researcher/eve (revoked 1970-01-01)";
     assert_eq!((stored.submitter.as_str(), stored.ended_at), (revoked_name, Some(200)));
 
-    // Revoke the second user with this name, one day later. No reason for ending jobs is given, so that user's job
-    // continues.
+    // Revoke the second user with this name, one day later. Passing `None` instead of a failure reason lets this user's
+    // job continue.
     let orphaned = store.revoke("researcher/eve", None, 90_000).await.unwrap().unwrap();
     assert_eq!((orphaned.jobs, orphaned.studies), (vec![waiting_job("eve-5")], vec![]));
     let job = store.job("eve-5").await.unwrap().unwrap();

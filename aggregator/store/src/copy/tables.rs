@@ -12,7 +12,7 @@ const MAX_BATCH_ROWS: usize = 64;
 /// Maximum bytes per batch, unless a single row is larger.
 const MAX_BATCH_BYTES: u64 = 1 << 20;
 
-/// Tables specific to a state's location, which copies and backups omit.
+/// Tables that apply only to this particular database and object store. Copies and backups omit these tables.
 pub(super) const LOCAL_TABLES: [&str; 5] =
     ["moved", "outage", "unnamed_object", "object_folder", "object_store"];
 
@@ -25,7 +25,7 @@ const FIRST_PIECES: [(&str, &str); 2] = [("published_sum", "lanes"), ("state", "
 /// Tables whose insertion order matters.
 const ROWID_ORDERED_TABLES: [&str; 2] = ["job", "study"];
 
-/// A table's definition. Its names come from the schema, never from external input.
+/// A table's definition. The table and column names come from the schema, never from external input.
 #[derive(Debug)]
 pub(super) struct Table {
     pub(super) name: String,

@@ -76,6 +76,7 @@ fn clamp_is_limited_by_batch_size_or_lane_capacity() {
 
 #[test]
 fn at_least_one_colluder_and_a_plain_sum_are_assumed() {
+    // Despite these zeros, `derive` assumes one colluder and the rounding error of an ordinary f64 sum.
     let none = ReleaseParameters { colluders: 0, float_error: 0.0, ..parameters() };
     let release = Release::derive(&none).unwrap();
     assert_eq!(release.honest_survivors, 16);
@@ -143,7 +144,7 @@ fn the_discrete_correction_is_charged_for_more_than_one_share() {
         let ideal = subsampled_gaussian(p.sampling_rate, z).unwrap();
         let charged = release.rdp_with_honest(honest).unwrap();
         // The correction for summing several discrete Gaussian shares is far below one unit in the last place, but
-        // adding it still rounds the curve up by one such unit.
+        // adding it still rounds the Renyi curve up by one such unit.
         let pairs = || charged.values().iter().zip(ideal.values());
         assert!(if has_correction { pairs().all(|(c, i)| c > i) } else { charged == ideal });
     }
@@ -154,7 +155,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     /// Clips, sums, clamps and rounds two batches that differ by one contribution of any norm. With the same rounding
     /// randomness, the integer vectors differ by at most the sensitivity D. With independent randomness, they differ by
-    /// at most D + sqrt(d).
+    /// at most D + sqrt(d), where d is the dimension.
     #[test]
     fn realised_sensitivity(
         seed: [u8; 32], d in 1..60_usize, units in 0..40_usize,
@@ -191,8 +192,8 @@ proptest! {
     }
 }
 
-/// Tests the split between count and gradient: the count has the requested noise, and their joint cost matches the
-/// noise multiplier.
+/// Tests how the sensitivity is split between the gradient and the count that adaptive clipping uses: the count has the
+/// requested noise, and their joint cost matches the noise multiplier.
 #[test]
 fn adaptive_clipping_count_shares_the_sensitivity() {
     let plain = Release::derive(&parameters()).unwrap();

@@ -24,7 +24,7 @@ pub struct Quality {
     pub measured_after: u32,
     /// Whether the measured parameters are the released ones. If not, the job ended between two evaluations.
     pub of_released: bool,
-    /// Noisy count of held-out records. For a language model, the token count in units of context windows.
+    /// Noisy count of held-out records. For a language model, the token count divided by the context length.
     pub records: f64,
     /// Standard deviation of the noise in each count, in units of records.
     pub noise: f64,

@@ -1,6 +1,6 @@
 //! Messages of the first half of key epoch setup. Each node sends a *hello* with its public keys and a commitment to
-//! its *coin*, a random contribution to the communication graph. The coins are revealed once the *roll*, the list of
-//! all hellos, is fixed.
+//! its *coin*, a random contribution to the seed of the communication graph. The coins are revealed once the *roll*,
+//! the list of all hellos, is fixed.
 //!
 //! A hello's signature covers a hash of the keys, so that a node can verify the epoch's membership without receiving
 //! all keys. It receives its peers' keys later, once the joint coin has determined the graph.
@@ -131,7 +131,7 @@ impl Wire for EpochHello {
     }
 }
 
-/// The hello messages of the epoch's nodes, in ascending order. This list is called the roll.
+/// The hello messages of the epoch's nodes, sorted by node index. This list is called the roll.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochHellos {
     /// Context of the epoch's set-up.
@@ -171,8 +171,8 @@ impl Wire for EpochHellos {
     }
 }
 
-/// A node's coin, revealed after the node has seen the roll. It is sent only in the sparse graph, and needs no
-/// signature because only the node can open its commitment.
+/// A node's coin, revealed after the node has seen the roll. It is sent only if the communication graph is sparse, and
+/// needs no signature because only the node can open its commitment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochReveal {
     /// Context of the epoch's set-up.
@@ -202,7 +202,7 @@ impl Wire for EpochReveal {
 pub struct EpochPeers {
     /// Context of the epoch's set-up.
     pub context: Digest,
-    /// The coin of every node of the roll, sorted by node index; empty in the complete graph.
+    /// The coin of every node of the roll, sorted by node index; empty if the communication graph is complete.
     pub coins: Vec<(NodeIndex, [u8; 32])>,
     /// The keys of the receiver's peers in the roll, sorted by node index.
     pub keys: Vec<(NodeIndex, PublicKeys)>,

@@ -29,7 +29,7 @@ pub struct Script<'a> {
     pub drops_out_at: BTreeMap<NodeIndex, Kind>,
     /// The aggregator sends altered messages to this node, which then drops out.
     pub lie: Option<(NodeIndex, Hook<'a>)>,
-    /// A hook that replaces messages to this node without removing the node.
+    /// A hook that replaces messages to this node without making the node drop out.
     pub substitute: Option<(NodeIndex, Hook<'a>)>,
     /// This node's upload is interrupted after its first chunk and then resumed.
     pub interrupted_upload: Option<NodeIndex>,

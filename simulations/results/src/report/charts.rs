@@ -5,8 +5,9 @@ use tributary_render::rounds::{self, point_after_round};
 
 use crate::summary::Summary;
 
-/// Axis limits that keep an untrained model's metric from flattening the curve. The axis extends at most this margin
-/// below the final and baseline values. For an error metric, it ends at `ERROR_AXIS_FACTOR` times the largest of them.
+/// Axis limits that keep an untrained model's metric from flattening the curve. If higher is better, the axis extends
+/// at most `AXIS_MARGIN_BELOW` below the smallest of the final and baseline values. If lower is better, the axis
+/// extends up to at most `ERROR_AXIS_FACTOR` times the largest of those values.
 const AXIS_MARGIN_BELOW: f64 = 0.09;
 const ERROR_AXIS_FACTOR: f64 = 2.0;
 

@@ -93,7 +93,7 @@ impl Expression {
         self.normalises_dates = normalises_dates;
     }
 
-    /// Returns the columns that the expression reads, in the order in which their positions must be passed.
+    /// Returns the columns that the expression reads, in the order of the `positions` argument of `value`.
     pub(crate) fn columns(&self) -> &[String] {
         &self.columns
     }

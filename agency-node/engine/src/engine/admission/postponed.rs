@@ -1,4 +1,5 @@
-//! Accepted queries that wait for other agencies while another query is answered. They are not charged while they wait.
+//! Accepted queries that wait for other agencies while another query is answered. A query spends no privacy budget
+//! while it waits.
 //!
 //! The aggregator chooses the next query: the one for which it starts an attempt or a key agreement gets the node's
 //! single query slot.

@@ -142,18 +142,20 @@ impl CheckedRoster {
         text
     }
 
-    /// Pins every other member if this is the roster that the agencies have confirmed. Replaces and removes no pin.
+    /// Pins every other member if this is the roster that the agencies have confirmed. Never replaces or removes an
+    /// existing pin.
     pub(crate) async fn pin(
         &self,
         context: &CommandContext,
         confirmed: RosterFingerprint,
     ) -> anyhow::Result<()> {
         let actual = self.fingerprint();
-        // The actual fingerprint is left out, so that it is not pasted in place of a confirmed one.
+        // The actual fingerprint is left out of the error, so that the operator cannot copy it from there instead of
+        // confirming it with the other agencies.
         ensure!(
             actual == confirmed,
             "the roster does not have this fingerprint; nothing was pinned. It has {} agencies now, and the fingerprint is \
-             for {}. Check for a typing mistake. Otherwise an agency has joined, left or changed its key since: compare \
+             for {}. If you typed it correctly, an agency has joined, left or changed its key in the meantime: compare \ \
              `agency-node peers roster` with the others again. If their nodes still show another fingerprint at the same \
              time, the aggregator gives agencies different keys: pin nothing, and report it",
             actual.agencies(),

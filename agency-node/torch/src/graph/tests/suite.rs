@@ -65,7 +65,8 @@ fn passes_the_conformance_suite() {
     let small = graph(&json!([{ "shape": [1, 5] }]), &step, &[("w", &[1, 5]), ("b", &[1])]);
     let (autoencoder, regression) =
         (regression_network(Target::Inputs, 5, 5), regression_network(Target::Features, 3, 2));
-    // Each network with its number of logits. All of them read rows of 5 values.
+    // Each network with the number of outputs that its label needs (0 if it predicts features instead of a label). All
+    // networks read rows of 5 values.
     let models = [
         (small, 1),
         (network(1), 1),
@@ -91,7 +92,8 @@ fn gradient_strategy_depends_only_on_the_job() {
             && gradient_strategy::needs_separate_passes(&with_mixed_uses())
     );
     let steps = json!([{ "op": "linear", "x": 0, "weight": "w" }]);
-    // With 2^17 parameters, a microbatch of 2 just reaches the threshold of 2^16 parameters per row.
+    // With 2^17 parameters, a microbatch of 2 just reaches the threshold of 2^16 parameters per record of the
+    // microbatch, from which each record gets its own backward pass.
     let large = |microbatch| {
         let model = graph(&json!([{ "shape": [1, 1 << 17] }]), &steps, &[("w", &[1, 1 << 17])]);
         Graph { microbatch, ..model }

@@ -14,10 +14,11 @@ use tributary_data::dataset::Dataset;
 pub struct RegressionErrors {
     /// Mean absolute error.
     pub absolute: f64,
-    /// Fraction of a constant model's loss that the model explains: R squared for a continuous target, or the explained
-    /// deviance relative to a constant rate for counts. `None` if the constant model's loss is zero.
+    /// `1 - mean loss / constant_loss`: R squared for a continuous target, or the explained deviance relative to a
+    /// constant rate for counts. `None` if the constant model's loss is zero.
     pub explained: Option<f64>,
-    /// Mean loss of the constant model.
+    /// Mean loss of the constant model, which predicts the mean label (with exposures: the overall rate) of the
+    /// evaluated records.
     pub constant_loss: f64,
 }
 

@@ -28,7 +28,8 @@ pub struct RemoteAnalysis<R: Args> {
     /// Run under this study (its hash or a prefix), at the agencies that have approved it.
     #[arg(long)]
     study: Option<String>,
-    /// Run in this project, or `none`. The default is your only project that has the dataset.
+    /// Run in this project. Use `--project none` to run outside all projects. If exactly one of your projects has the
+    /// dataset, that project is the default.
     #[arg(long)]
     project: Option<String>,
     /// Run an analysis again, at the full privacy cost. Without this option a repeated analysis gets the stored sums,
@@ -67,7 +68,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
                 schema.agencies.into_iter().map(|(name, _)| name).collect(),
             ));
         }
-        // An analysis without epsilon adds no noise, so this multiplier is ignored.
+        // An analysis without epsilon adds no noise, so `Multiplier(0.0)` is only a placeholder.
         let noise = self.options.epsilon().map_or(Noise::Multiplier(0.0), Noise::Epsilon);
         let (study, project) = (self.study.as_deref(), self.project.as_deref());
         let request = QueryRequest {

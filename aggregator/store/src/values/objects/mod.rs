@@ -1,7 +1,8 @@
 //! A content-addressed object store: a bucket or folder with pieces of large values, each named by its SHA-256.
 //!
 //! Objects are immutable, so the bucket needs no conditional writes. Every read is verified. This module is independent
-//! of the rows that reference objects.
+//! of the database rows that reference objects. A *state* here is everything that one aggregator stores, not a model
+//! state. Each state keeps its objects in its own folder (key prefix).
 
 mod bucket;
 mod folder;

@@ -36,8 +36,8 @@ impl Window {
 
     /// Bounds the curve of a release with loss distribution `pld` composed with later releases, whose curve H is
     /// bounded by `values`. The composed curve is the mean of `H(e - loss)`. The result is an upper bound, because the
-    /// chord from `x = 0` to the lowest point lies above the curve, and the curve does not increase beyond the highest
-    /// point.
+    /// chord from `x = 0` to the first grid point lies above the curve, and the curve does not increase beyond the last
+    /// grid point.
     pub fn prepend_release(self, pld: &LossGrid, values: &[f64]) -> Vec<f64> {
         let length = pld.mass.len() as i64;
         let below = (pld.first + length - 1).max(0);
@@ -62,7 +62,7 @@ impl Window {
     /// lower bound on the limit everywhere.
     ///
     /// Between two points, the values lie below their chord. The limit is convex, so it lies above the extended chords
-    /// of the two adjacent intervals. These cross once, and the values' chord is compared at the crossing.
+    /// of the two adjacent intervals. These two lines cross once, and the values' chord is compared at the crossing.
     pub fn stays_below(self, values: &[f64], limit: &[Bounds], limit_floor: f64) -> bool {
         // Distances in exp(e), relative to the current point: to the previous point, to the next, and from the next to
         // the one after it.

@@ -61,13 +61,15 @@ impl SumKind {
         if self.is_newton() { 0.0 } else { MOMENTUM }
     }
 
-    /// Returns how many of ten categorical splits use the outcome ranking; the others use a random subset.
+    /// Returns the probability, in tenths, that a categorical split cuts the list of categories sorted by outcome.
+    /// Otherwise the split uses a random subset of the categories.
     pub(super) fn ranked_splits_in_ten(self) -> usize {
         if self.is_newton() { 7 } else { 5 }
     }
 
-    /// Returns the loss curvature for a numeric or event label at an error of one unit. It is 1/4 for Newton steps.
-    /// Otherwise it is 1, because nodes scale their gradients up (`Target::bounded`).
+    /// Returns the loss curvature for a numeric or event label, which equals the gradient at a residual of one standard
+    /// deviation or one event. The curvature is 1/4 for Newton steps. Otherwise it is 1, because nodes scale their
+    /// gradients up (`Target::bounded`).
     pub(super) fn unit_curvature(self) -> f32 {
         if self.is_newton() { 0.25 } else { 1.0 }
     }

@@ -1,4 +1,5 @@
-//! Tests of continuing a job: each incompatibility is named, and a compatible model is taken over.
+//! Tests of continuing a job: errors name the incompatible setting, and a compatible job starts from its predecessor's
+//! model.
 
 use super::*;
 use crate::model::history::{Best, Evaluations};
@@ -180,7 +181,8 @@ fn holdout_must_exclude_the_predecessors_training_records() {
     let next = with_holdout.continuation_manifest(&job_with_holdout("0.2")).spec;
     assert_eq!(check_continuation(with_holdout.job.manifest(), &next), Ok(()));
     // A predecessor of manifest version 1 holds out different records, because it keeps identical records together,
-    // whereas later versions hold them out independently. Adding a person column also changes the held-out set.
+    // whereas later versions decide for each of the identical records separately whether to hold it out. Adding a
+    // person column also changes the held-out set.
     let version_1 = Manifest { version: 1, ..with_holdout.job.manifest().clone() };
     assert!(check_continuation(&version_1, &next).is_err());
     let mut persons = next.clone();
