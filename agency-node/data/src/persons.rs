@@ -29,7 +29,7 @@ impl Persons {
         self.len() == 0
     }
 
-    /// Returns a person's records in file order: at least one, and at most the specification's limit.
+    /// Returns a person's records in file order: at least one, and at most the limit on records per person.
     ///
     /// # Panics
     /// If there is no such person (which would be a bug, because person indices come from this process's own sampler).

@@ -24,8 +24,8 @@ type Frames = Pin<Box<dyn Stream<Item = Result<ServerFrame, Status>> + Send>>;
 /// Maximum time for a new session to send its hello frame.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum unhandled frames per node. It is small because each may be a vector chunk. Beyond it, flow control slows
-/// only this node.
+/// Maximum unhandled frames per node. The limit is small because each frame may be a vector chunk. When a node reaches
+/// the limit, flow control slows only that node.
 const MAX_PENDING_FRAMES: usize = 4;
 
 /// Carries frames between node sessions and the hub, the task that routes frames and schedules jobs.
@@ -42,7 +42,8 @@ impl Federation for FederationService {
     type Frames = Frames;
 
     async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
-        // A session is relayed at most once. The hub closes it if it does not belong to this process.
+        // A session is relayed at most once. The hub closes a relayed session if this process does not own the agency's
+        // jobs.
         let (session, cluster_relay) = match request.extensions().get::<RelayedSession>() {
             Some(relayed) => (relayed.clone(), None),
             None => {

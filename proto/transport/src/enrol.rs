@@ -70,8 +70,8 @@ pub enum EnrolError {
 
 /// Enrols a member: generates a key, presents the token and validates the reply. Nothing is persisted.
 ///
-/// `signing_key` is the public Ed25519 key for an agency's protocol messages, which is separate from the TLS key. A
-/// user has none. `software_version` is informational.
+/// `signing_key` is the public Ed25519 key for an agency's protocol messages, which is separate from the TLS key. It is
+/// `None` when the member is a user rather than an agency. `software_version` is informational.
 ///
 /// # Errors
 /// Any [`EnrolError`].

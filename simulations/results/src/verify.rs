@@ -24,7 +24,7 @@ pub struct Verdict {
     statement: Option<(PathBuf, Option<f64>)>,
     model: Option<PathBuf>,
     card: Option<PathBuf>,
-    /// Number of source statements.
+    /// Number of source statements, in each of which an agency declares the dataset that it used.
     sources: usize,
     /// Agencies that lack a source statement. Empty if no agency has one.
     without_source: Vec<String>,
@@ -40,7 +40,7 @@ pub struct Verdict {
 
 /// Verifies the run in `dir` (or in `dir/run`), its privacy statement, and the model file and model card in `dir`.
 ///
-/// Without `statement`, the one in `dir` is checked if there is one.
+/// If `statement` is `None`, the privacy statement in `dir` is checked, if that file exists.
 ///
 /// # Errors
 /// [`SimulationError::Evidence`] for the first check that fails.
@@ -216,8 +216,8 @@ impl fmt::Display for Verdict {
         if !self.without_source.is_empty() {
             writeln!(
                 f,
-                "            MISSING: {}. Their software is older, or their source statement was omitted; in that \
-                 case it is in the agency's audit log",
+                "            MISSING: {}. Their software is older, or their source statement was omitted; in the second \ \
+                 case the statement is in the agency's audit log",
                 self.without_source.join(", ")
             )?;
         }

@@ -1,7 +1,7 @@
 //! Dataset versions, which identify a file's contents so that approvals can be bound to them.
 //!
-//! A plain hash of a small table would let its holder test guesses about the records. The contents are therefore hashed
-//! with a salt that never leaves the node, and the version reveals nothing to other parties.
+//! A plain hash of a small table would let anyone who sees the hash test guesses about the records. The contents are
+//! therefore hashed with a salt that never leaves the node, and the version reveals nothing to other parties.
 
 use std::collections::BTreeMap;
 use std::fs::Metadata;

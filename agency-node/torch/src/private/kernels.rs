@@ -1,7 +1,8 @@
 //! The hot loops of private training: sums of outer products, and weighted sums.
 //!
-//! Each result depends only on its arguments. The loops use fixed-size arrays, so that a tile stays in registers. They
-//! are compiled for each instruction set and selected at run time, and are independent of tensors and privacy units.
+//! Each result depends only on its arguments. The loops use fixed-size arrays, so that a tile stays in registers. The
+//! loops are compiled for each instruction set and selected at run time. This module knows nothing of tensors or
+//! privacy units.
 
 use std::array;
 

@@ -1,8 +1,8 @@
 //! The f32 matrix product used by the forward and backward passes.
 //!
 //! Each element is accumulated over the inner dimension in a fixed order, so a row's result is bit-identical at any
-//! position and in any batch. The kernel is compiled for each instruction set and selected at run time. Without fused
-//! multiply-add, the last digits differ.
+//! position and in any batch. The kernel is compiled for each instruction set and selected at run time. The last digits
+//! differ between CPUs with and without fused multiply-add.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};

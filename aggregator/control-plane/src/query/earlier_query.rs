@@ -54,8 +54,8 @@ fn find_for_agencies(
     None
 }
 
-/// Whether a manifest belongs to the job with this identifier. Its nonce must be the identifier, and a query's name
-/// must match its content and agencies.
+/// Whether a manifest belongs to the job with this identifier. The manifest's nonce must equal the identifier, and a
+/// query job's name must be the one derived from its query and agencies.
 pub fn is_manifest_of(manifest: &Manifest, job: &str) -> bool {
     let spec = &manifest.spec;
     manifest.nonce == job && job.starts_with(&spec.name) && !spec.has_name_of_another_query()

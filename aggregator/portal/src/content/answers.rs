@@ -25,7 +25,7 @@ pub struct LoadedAnswer {
     pub verified: VerifiedAnswer,
     /// The privacy cost of one attempt for each agency.
     pub cost: Option<Cost>,
-    /// Warnings about columns with mixed units.
+    /// Warnings about columns whose unit of measurement differs between agencies.
     pub warnings: Vec<String>,
 }
 

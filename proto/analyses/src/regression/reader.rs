@@ -23,8 +23,8 @@ pub(super) struct Reader {
     category_count: f64,
     /// The numeric code of each level; empty for a numeric input.
     pub codes: Vec<f64>,
-    /// The public range of a numeric input, as (minimum, maximum). It only scales the first round, so a value outside
-    /// it does no harm.
+    /// The public range of a numeric input, as (minimum, maximum). The range is used only to scale the input in the
+    /// first round, so a value outside the range does no harm.
     pub range: (f64, f64),
 }
 

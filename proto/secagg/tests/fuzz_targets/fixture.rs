@@ -1,5 +1,5 @@
-//! A small cluster with an epoch, and the frames of one honest round. They provide the corpus and the initial state of
-//! the fuzzed state machines, and are built once per process.
+//! A small federation with an agreed key epoch, and the frames of one honest round. They provide the corpus and the
+//! initial state of the fuzzed state machines, and are built once per process.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
 use std::collections::{BTreeMap, VecDeque};
@@ -320,8 +320,8 @@ impl Fixture {
         self.setup_of_server.iter().chain(&self.to_node).cloned().chain([abort]).collect()
     }
 
-    /// Returns inconclusive evidence of every kind. Byte 2 of a frame is its type: 0x03 is `RoundCommit`, 0x04 `Ready`,
-    /// 0x08 `UnmaskShares` and 0x44 `ShareRelay`.
+    /// Returns encoded `Evidence` of every kind, built from honest frames, so that it proves no misbehaviour. Byte 2 of
+    /// a frame is its type: 0x03 is `RoundCommit`, 0x04 `Ready`, 0x08 `UnmaskShares` and 0x44 `ShareRelay`.
     pub fn evidence(&self) -> Vec<Vec<u8>> {
         let frame_of_kind = |kind: u8| {
             let mut frames = self.to_server.iter().map(|(_, frame)| frame);

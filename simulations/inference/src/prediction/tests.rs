@@ -84,7 +84,7 @@ fn predict_table_in(
     Ok((std::fs::read(out).unwrap(), notes))
 }
 
-/// The header's cells, and the numbers below.
+/// Parses a CSV file into its column names and its values, row by row.
 fn read(csv: Vec<u8>) -> (Vec<String>, Vec<f32>) {
     let text = String::from_utf8(csv).unwrap();
     let mut lines = text.lines().map(|line| line.split(','));

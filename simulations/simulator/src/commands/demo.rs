@@ -125,7 +125,8 @@ fn scenario(data: &Path, rounds: u32) -> String {
         "{DEMO_MARKER} To run it again with changes: simulate run {SCENARIO} --out DIR\n\n\
          job = \"job.toml\"\ndata = {data}\nrounds = {rounds}\nseed = 2013\n"
     );
-    // The agency is down from 40 % to 55 % of the rounds. Rounds count from 0 and include the statistics round.
+    // The agency crashes after 40 % of the rounds and returns after 55 %. Rounds count from 0 and include the
+    // statistics round.
     let (from, to) = (rounds * 2 / 5, rounds * 11 / 20);
     if from > 0 && to > from {
         text.push_str(&format!(

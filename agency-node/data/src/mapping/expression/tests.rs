@@ -70,7 +70,8 @@ fn operators_and_functions_give_expected_values() {
         ("year('20240310') + month(20240310)", "2027"),
         ("hour('2024-03-10 05:00:00 UTC')", "6"),
         ("hour(date('3/10/2024 5:00 UTC', 'M/D/YYYY'))", "6"),
-        // A date that a `[written]` section has already parsed.
+        // An ISO date is accepted despite the pattern, because a mapping's `[written]` section may have converted the
+        // cell already.
         ("date('1999-12-24', 'DD.MM.YYYY')", "'1999-12-24'"),
         ("concat(lower(word), '/', upper('x'), '/', a)", "'type 2/X/6'"),
         ("first(word, 4)", "'Type'"),

@@ -1,10 +1,10 @@
-//! Pins the table that defines a job's holdout split. The table must not change after the first release that uses only
-//! the training set or only the held-out set.
+//! Pins the table that defines a job's holdout split. The table must not change after the first release (noisy sum)
+//! that uses only the training set or only the held-out set.
 //!
 //! By parallel composition, such a job costs the larger of its privacy losses on the two sets, not their sum
 //! (`dp/src/budget/part.rs`). That is valid only while no privacy unit moves between the sets. A privacy unit is
 //! assigned to a set according to its data, so a reloaded table must be identical: the same bytes or database rows,
-//! read in the same way. Otherwise the job ends at this node. This module is independent of the budget.
+//! read in the same way. Otherwise the job ends at this node. This module neither reads nor charges the privacy budget.
 
 use tributary_wire::session::RefusalCode;
 
@@ -40,7 +40,7 @@ impl ActiveJob {
         self.held_out.table.is_some()
     }
 
-    /// Compares the table loaded after a restart with the pinned fingerprint.
+    /// Compares the table loaded after a restart with `table`, the fingerprint that was pinned before the restart.
     pub(in crate::engine) fn compare_table(&mut self, table: Option<String>) {
         let changed = table.is_some() && self.table_fingerprint() != table;
         self.held_out = HoldoutPin { table, changed };

@@ -39,7 +39,7 @@ pub enum Purpose {
         dataset: String,
         /// The new card's TOML text, or `None` to withdraw the card.
         text: Option<String>,
-        /// The card that was published when the steward previewed the change, or empty if there was none.
+        /// The card that was current at the time of the steward's preview, or empty if there was none.
         before: String,
     },
 }

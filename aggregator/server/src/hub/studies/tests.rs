@@ -211,7 +211,7 @@ async fn answer_changes_are_rate_limited_per_hour() {
     assert_eq!(hub.studies.unstored_answers.len(), 1);
 }
 
-/// Older software would reject the unknown fields without a visible reason.
+/// A node older than `Version::WITH_STUDY_COLUMNS` would reject the study's unknown fields without a visible reason.
 #[tokio::test]
 async fn a_study_that_names_columns_goes_to_software_that_can_read_it() {
     let (_dir, mut hub) = hub().await;

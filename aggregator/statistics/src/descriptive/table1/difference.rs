@@ -9,8 +9,8 @@ use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS, score_interval};
 /// The pooled variance must exceed this many standard deviations of its noise.
 const MIN_VARIANCE_DEVIATIONS: f64 = 4.0;
 
-/// Maximum standard deviation of the noise in a reported difference. A noisier difference is uninformative about
-/// covariate balance.
+/// Maximum standard deviation of the noise in a reported difference; `normal_interval` multiplies this limit by
+/// `max(1, |estimate|)`. A noisier difference is uninformative about covariate balance.
 const MAX_NOISE: f64 = 0.25;
 
 // The reasons for withholding a statistic. They are values in the JSON output, so their wording is fixed.
@@ -51,8 +51,9 @@ pub(super) fn compare_means(group: &Moments, reference: &Moments) -> Difference 
     normal_interval(estimate, sampling_variance, noise_variance)
 }
 
-/// Returns the standardised difference of a categorical column, from the cells of its levels and of its unlisted values.
-/// With two levels it has the sign of the second level's difference; with more it is not negative.
+/// Returns the standardised difference of a categorical column, from the cells of its levels and of its unlisted
+/// values. With two levels, the result is positive if the second level has a larger share in `group` than in
+/// `reference`; with more levels, it is never negative. `noise` is the standard deviation of the noise in one cell.
 pub(super) fn compare_categories(group: &[Cell], reference: &[Cell], noise: f64) -> Difference {
     // A level whose count is dominated by noise would give a denominator near zero. Such levels are merged, and dropped
     // if still too rare. Each level is a tuple of the group's cell, the reference group's cell, and the noise variance
@@ -136,6 +137,7 @@ fn compare_many_levels(group: &Shares, reference: &Shares) -> Difference {
     let dimensions = (group.levels.len() - 1) as f64;
     let linear_variance =
         group.variance_of(&group_derivatives) + reference.variance_of(&reference_derivatives);
+    // The variance of the estimate of `Q` is modelled as `slope * Q` plus a constant.
     let slope =
         if quadratic > 0.0 { linear_variance / quadratic } else { 4.0 * trace / dimensions };
     let (low, high) = score_interval(

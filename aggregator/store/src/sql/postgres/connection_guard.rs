@@ -22,7 +22,8 @@ pub(crate) struct ConnectionGuard {
     /// `None` while a response is pending, and permanently if none arrived.
     connection: Option<PoolConnection<Postgres>>,
     in_transaction: bool,
-    /// The guard that allows this connection to request the write lock.
+    /// The guard of the in-process mutex `write_gate`, which lets one connection at a time request the database's write
+    /// lock.
     write_permit: Option<OwnedMutexGuard<()>>,
     name: Arc<str>,
 }

@@ -2,8 +2,8 @@
 //!
 //! A record adds its risk `w exp(η)` (weight `w`, linear predictor `η`), and the product of this risk and its whitened
 //! terms `z`, to the last bin in which it is at risk. A bin's risk set is the sum over that bin and all later bins. The
-//! information also needs each record's cumulative hazard, which depends on the same round's sums; the round uses a
-//! prediction from the round before, which becomes exact on convergence.
+//! information also needs each record's cumulative hazard, which depends on the same round's sums; the round therefore
+//! uses the cumulative hazard predicted from the previous round's sums, which becomes exact on convergence.
 
 use super::Evaluation;
 use crate::linear_algebra::{Matrix, add_scaled, dot};
@@ -17,7 +17,7 @@ use crate::{Contribution, RoundProgram, Unit};
 const MAX_TIE_STEPS: f64 = 64.0;
 
 /// Returns the number of values per time bin: the summed risk and risk-weighted terms, separately for censored records
-/// and events, and the events' total weight.
+/// and events, and the events' total weight. `size` is the number of terms (columns of the design matrix).
 pub(super) fn values_per_bin(size: usize) -> usize {
     2 * (size + 1) + 1
 }
@@ -55,7 +55,7 @@ impl RiskSet {
         sets
     }
 
-    /// Predicts the risks after a step in whitened coordinates, to first order.
+    /// Predicts the risks after the parameters move by `length * step` in whitened coordinates, to first order.
     pub fn after_step(&self, step: &[f64], length: f64) -> Self {
         let growth = if self.risk > 0.0 {
             libm::exp(length * dot(&self.terms, step) / self.risk)
@@ -156,6 +156,7 @@ pub(super) struct RiskRound {
     point: Point,
     whitening: LowerTriangle,
     grid: TimeGrid,
+    /// For each bin, the earliest position within it at which a censored record counts as at risk of the bin's events.
     at_risk_from: Vec<f64>,
     /// For each bin, the exposure of its censored records and that of its events.
     exposures: Vec<[Exposure; 2]>,

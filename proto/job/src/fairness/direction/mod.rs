@@ -7,7 +7,8 @@
 //! of `p (1 - p) x`. The direction is `H^-1 g`.
 //!
 //! x is normalised to unit length, so all records have equal weight. Records with clipped gradients are excluded from H
-//! (`clipping.rs`). The next round's sum depends on the result, so only `+ - * / sqrt` are used.
+//! (`clipping.rs`). The next round's sum depends on the result, so only `+ - * / sqrt` are used, which round
+//! identically on every machine.
 
 use std::f64::consts::SQRT_2;
 
@@ -60,7 +61,7 @@ impl Direction {
         Some(Self { gap, width: width(spec)?, holdout, clipping })
     }
 
-    /// Returns the length of the sum, or `None` if the job has no direction round.
+    /// Returns the number of values in the round's sum, or `None` if the job has no direction round.
     pub(crate) fn coordinates(spec: &JobSpec) -> Option<usize> {
         spec.fairness.as_ref().filter(|fairness| fairness.attribution)?;
         let width = width(spec)?;
@@ -81,7 +82,7 @@ impl Direction {
     pub fn add_to_hessian(&self, label: bool, x: &[f32], p: f64, out: &mut [f64]) {
         let Some((inputs, curvature)) = self.inputs(x).zip(curvature(p)) else { return };
         // The sensitivity bound holds: the outer product has norm 1, and is scaled by `PRIMARY_WEIGHT` and a curvature
-        // of at most 1. The label only determines whether it is added.
+        // of at most 1. The label only determines whether the outer product is added.
         if self.clip_factor(&inputs, p, label) < 1.0 {
             return;
         }
@@ -102,7 +103,7 @@ impl Direction {
     }
 
     /// Adds a record to the gap's gradient if its group and label are those that the gap compares: see
-    /// [`Self::add_to_hessian`]. `groups` has a byte for each column of groups, as in
+    /// [`Self::add_to_hessian`]. `groups` has a byte for each column that defines groups, as in
     /// [`Cells::add`](super::Cells::add).
     pub fn add_to_gradient(&self, groups: &[u8], label: bool, x: &[f32], p: f64, out: &mut [f64]) {
         let is_relevant = self.gap.label.is_none_or(|required_label| required_label == label);

@@ -1,7 +1,7 @@
 //! The `agency-node dataset card` command, which manages a dataset's public description.
 //!
 //! A person writes the card. The table is opened to check that the columns exist, and is read to warn about bounds that
-//! equal its smallest or largest value, which the card would disclose.
+//! equal a column's smallest or largest value, which the card would disclose.
 
 mod template;
 
@@ -288,7 +288,7 @@ fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<
             if card_bound == extreme {
                 warnings.push(format!(
                     "columns.{name}.number: {bound} = {card_bound} equals the smallest or largest value in your \
-                     records. If it was taken from them, others now learn it: publish a bound that is public \
+                     records. If the bound was taken from the records, the card reveals that value: publish a bound that is public \
                      knowledge instead"
                 ));
             }
