@@ -54,7 +54,8 @@ impl Report<'_> {
     }
 }
 
-/// Returns the `--plan` output: the released sums, the cost, and each statistic's interval half-width by group size.
+/// Returns the `--plan` output: a description of the sums that the query would release, the privacy cost, and each
+/// statistic's interval half-width by group size.
 pub fn forecast(forecast: &Forecast) -> Value {
     let widths = forecast.widths.iter().flat_map(|(figure, widths)| {
         let by_size = forecast.group_sizes.iter().zip(widths);

@@ -1,4 +1,4 @@
-//! Sums the privacy units' contributions to a round, and clips the norm of each.
+//! Clips the norm of each privacy unit's contribution to a round, and sums the clipped contributions.
 
 use crate::{Table, Unit};
 
@@ -12,8 +12,9 @@ const NORM_MARGIN: f64 = 1.0 + 1e-8;
 
 /// Computes one privacy unit's contribution to a round.
 pub trait RoundProgram {
-    /// Writes the unit's contribution into `out`, which is all zeros. Unless the sums are exact, its L2 norm should be at
-    /// most 1; a larger one is scaled down. The method takes `&self`, so that no unit can affect another's contribution.
+    /// Writes the unit's contribution into `out`, which is all zeros. If the sums receive noise, the contribution's L2
+    /// norm should be at most 1; a larger one is scaled down. The method takes `&self`, so that no unit can affect
+    /// another's contribution.
     fn contribute(&self, unit: Unit<'_>, out: &mut Contribution);
 }
 
@@ -50,7 +51,8 @@ impl Contribution {
         }
     }
 
-    /// Returns the first `length` values (at most all), and `scratch_length` zeros for intermediate results.
+    /// Returns the first `length` values (all values if the vector is shorter), and `scratch_length` zeros for
+    /// intermediate results.
     pub fn dense(&mut self, length: usize, scratch_length: usize) -> (&mut [f64], &mut [f64]) {
         let length = length.min(self.values.len());
         self.dense_length = self.dense_length.max(length);

@@ -223,7 +223,8 @@ impl Scenario {
         self.data_with_notes(out, &mut |_| ())
     }
 
-    /// Like [`Scenario::data`]. `on_note` receives notes on how the records were assigned.
+    /// Like [`Scenario::data`]. `on_note` receives notes on how the records were divided among the agencies and the
+    /// test set.
     ///
     /// # Errors
     /// As [`Scenario::data`].
@@ -282,7 +283,8 @@ impl Scenario {
         }
     }
 
-    /// Replaces an error about a derived table by the error in its source table, if there is one.
+    /// Replaces an error about a derived table (a partitioned or converted copy) by the error in the user's original
+    /// table, if that table has an error too.
     #[must_use]
     pub fn explain_error(&self, error: SimulationError, spec: &DataSpec) -> SimulationError {
         if let Some(folder) = self.assets.as_ref().filter(|folder| !folder.is_dir()) {
@@ -290,7 +292,7 @@ impl Scenario {
             if message.contains(&folder) {
                 return SimulationError::Data(format!(
                     "the tokenizer and base model that the job names are looked for in {folder}, which is not a \
-                     folder: put them there, or name another one with --assets"
+                     folder: put them there, or name another folder with --assets"
                 ));
             }
         }

@@ -88,7 +88,7 @@ pub struct Row {
     pub port: &'static str,
     /// The column under test.
     pub x: &'static str,
-    /// A second column of numbers, whose decimal mark may be evidence for `x`.
+    /// A second column of numbers, whose decimal mark may be evidence of which decimal mark `x` uses.
     pub dose: &'static str,
     pub note: String,
 }

@@ -70,7 +70,7 @@ mod tests {
     use crate::consent::Approval;
     use crate::fixtures::authenticator::{Authenticator, ORIGIN};
 
-    /// The node's own signature is valid in each case, so only the steward's can fail.
+    /// The node's own signature is valid in each case, so only the check of the steward's passkey proof can fail.
     #[test]
     fn log_is_rejected_if_the_passkey_did_not_sign_the_approval() {
         let (node, jane) = (Identity::generate().unwrap(), Authenticator::new(ORIGIN));

@@ -53,8 +53,8 @@ pub struct Consent {
     /// The newest decision about each job and each study, by its hash in hex.
     pub decisions: BTreeMap<String, Decision>,
     /// The latest refusal (a denial or revocation), by job or study hash. A refusal ends a job permanently. A study's
-    /// refusal is kept even if the study is approved later: the study's jobs then need enough approvals, and automatic
-    /// approval no longer applies.
+    /// refusal is kept even if the study is approved later: the study's jobs then need as many stewards' approvals as
+    /// the policy requires, and automatic approval no longer applies.
     pub refusals: BTreeMap<String, Decision>,
     /// Each steward's latest approval that has not been revoked, by job or study hash and steward name.
     pub approvals: BTreeMap<String, BTreeMap<String, SignedApproval>>,
@@ -181,7 +181,8 @@ impl Consent {
         self.refusals.get(hash).and_then(Decision::refusal)
     }
 
-    /// Describes a study's latest refusal, unless a later approval supersedes it and the study has not ended.
+    /// Describes a study's latest refusal. Returns `None` if a later approval supersedes the refusal, which is possible
+    /// only while `has_ended` is false.
     pub fn effective_refusal(&self, hash: &str) -> Option<String> {
         let is_approved = self.approvals_of(hash).next().is_some();
         self.refusal(hash).filter(|_| !is_approved || self.has_ended(hash))
@@ -194,7 +195,7 @@ impl Consent {
         matches!(self.refusals.get(hash), Some(Denied { by, .. } | Revoked { by, .. }) if by == AGGREGATOR)
     }
 
-    /// Prefixes the reason why a study is waiting with its latest refusal, if any.
+    /// Returns the study's latest refusal, if any, followed by `reason`, which says why the study is waiting.
     fn with_refusal(&self, hash: &str, reason: String) -> String {
         self.refusal(hash).map(|refusal| format!("{refusal}; {reason}")).unwrap_or(reason)
     }

@@ -1,8 +1,9 @@
 //! Squared gradient norms of records and privacy units in f64, computed from each layer's inputs `a` and output
 //! gradients `g`.
 //!
-//! Each row or pair of rows is processed in a fixed order, so results are bitwise independent of a unit's position. The
-//! product of two f32 values is exact in f64, with or without fused multiply-add.
+//! Each record is one matrix row. The terms of every inner product of two rows are added in a fixed order, so results
+//! are bitwise independent of a unit's position in the batch. The product of two f32 values is exact in f64, with or
+//! without fused multiply-add.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use std::ops::Range;

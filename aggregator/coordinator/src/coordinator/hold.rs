@@ -1,7 +1,7 @@
 //! Interleaves two jobs, so that a query can run between two attempts of a training job. The coordinator's caller (the
 //! driver) pauses, or holds, one job while the other runs.
 //!
-//! This module must stay independent of the other job and its duration.
+//! A held job's coordinator must assume nothing about the job that runs meanwhile, or about how long the hold lasts.
 
 use super::members::Member;
 use super::{Coordinator, Stage};

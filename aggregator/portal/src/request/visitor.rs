@@ -51,7 +51,7 @@ impl Visitor {
     }
 
     /// Whether the visitor is this submitter. Commands on the aggregator's own machine submit as `local`, and the
-    /// member `operator/local` owns their work.
+    /// member `operator/local` owns whatever those commands submit.
     pub fn owns(&self, submitter: &str) -> bool {
         let name = self.member().map(Member::to_string).unwrap_or_default();
         name == submitter || (submitter == LOCAL && name.strip_prefix("operator/") == Some(LOCAL))
@@ -101,10 +101,10 @@ pub fn sign_in_required() -> ErrorPage {
 /// Renders the sign-in instructions.
 pub fn how_to_sign_in() -> Markup {
     html! {
-        p { "These pages are for people with a role at this aggregator. A link signs you in, once:" }
+        p { "These pages are for people with a role at this aggregator. You sign in with a single-use link:" }
         ul {
-            li { "with your own identity: " code { "aggregator portal --identity DIR" } }
-            li { "without one: an operator creates the link with " code { "aggregator role link" } }
+            li { "if you have a client certificate, create the link with " code { "aggregator portal --identity DIR" } }
+            li { "otherwise, an operator creates the link with " code { "aggregator role link" } }
         }
         // Browsers omit the session cookie when they come from another site, but send it for this same-site link.
         p { "Are you signed in already? " a href="" { "Open this page again" } "." }

@@ -2,7 +2,7 @@
 //! coordinator's effects in order.
 //!
 //! The task's computation and writes block no other job. This module is independent of other jobs and of session setup:
-//! the hub reports connections and decides when each job may run.
+//! the hub (the task that manages all sessions and jobs) reports connections and decides when each job may run.
 
 mod clock;
 mod effects;
@@ -157,7 +157,7 @@ impl Runner {
                 self.coordinator.drain();
                 Ok(())
             }
-            // A query in progress cannot resume in another process, so it finishes here.
+            // A query in progress cannot resume in another process, so it finishes in this process.
             Command::HandOver { .. } if self.is_query() && !self.coordinator.is_offered() => Ok(()),
             Command::HandOver { .. } => {
                 self.coordinator.drain();

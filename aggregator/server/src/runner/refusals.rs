@@ -32,7 +32,7 @@ pub(super) async fn explain_refusal(store: &Store, event: Event, spec: &JobSpec)
     let explanation = if is_code(RefusalCode::UnknownStudy) {
         study_expiry_message(store, spec).await
     } else if is_code(RefusalCode::ApprovalRefused) && !spec.is_query() {
-        Some("a data steward there has decided against it".to_owned())
+        Some("a data steward there has decided against the job".to_owned())
     } else if is_code(RefusalCode::OutsideProject) && !spec.is_query() {
         Some(OUTSIDE_PROJECT.to_owned())
     } else if is_code(RefusalCode::DatasetChanged) {
@@ -88,7 +88,7 @@ mod tests {
             (
                 "01",
                 "approval-refused",
-                "approval-refused: a data steward there has decided against it",
+                "approval-refused: a data steward there has decided against the job",
             ),
             ("01", "dataset-changed", &format!("dataset-changed: {DATASET_CHANGED_TEXT}")),
             ("01", "budget-spent", "budget-spent"),

@@ -1,11 +1,13 @@
-//! The PostgreSQL schema: a baseline, followed by the shared migrations with their types translated.
+//! The PostgreSQL schema: a baseline, followed by the later SQLite migrations with their column types translated to
+//! PostgreSQL's.
 
 use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::{AssertSqlSafe, SqlSafeStr as _};
 
 use super::MIGRATIONS;
 
-/// The baseline, equivalent to the SQLite migrations up to its number.
+/// The baseline's migration number, name and SQL. It is equivalent to the SQLite migrations up to and including that
+/// number.
 const BASE: (i64, &str, &str) = (98, "base", include_str!("base.sql"));
 
 /// Type translations. As in SQLite, text sorts bytewise regardless of locale, and integers have 64 bits.

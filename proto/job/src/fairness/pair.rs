@@ -28,9 +28,11 @@ pub(super) struct Pair {
     /// The group with the higher metric.
     pub(super) high: usize,
     pub(super) verdict: Verdict,
-    /// The difference or ratio. The true value is at least 0, and a ratio is at most 1.
+    /// The estimate and confidence interval of the difference (higher metric minus lower) or ratio (lower divided by
+    /// higher). The true value is at least 0, and a ratio is at most 1.
     pub(super) interval: Interval,
-    /// The amount by which the bound is exceeded; negative if it is met.
+    /// The amount by which the estimate violates the bound: `difference - bound`, or `bound - ratio`. It is negative if
+    /// the estimate is within the bound.
     pub(super) excess: f64,
     /// Distance from the bound divided by the margin of error. The verdict is conclusive if this is at least 1.
     decisiveness: f64,
@@ -43,7 +45,7 @@ pub(super) struct Pair {
 pub(super) struct Remedy {
     /// The required factor on the number of records.
     pub(super) records: f64,
-    /// Alternatively, the required factor on the noise, if reducing noise suffices.
+    /// Alternatively, the required factor on the noise's standard deviation, if reducing noise suffices.
     pub(super) noise: Option<f64>,
 }
 
@@ -201,7 +203,7 @@ mod tests {
         let exact = ratio(&rate(0.4, 0.0), &rate(0.5, 0.0), 2.0);
         assert!((exact.value - 0.8).abs() < 1e-12 && exact.high - exact.low < 1e-6);
         // By the delta method, the standard error is 0.8 sqrt(0.01^2 / 0.4^2 + 0.01^2 / 0.5^2), and the interval is
-        // four times as wide.
+        // four standard errors wide.
         let narrow = ratio(&rate(0.4, 0.01), &rate(0.5, 0.01), 2.0);
         assert!((narrow.high - narrow.low - 0.1025).abs() < 1e-3, "{narrow:?}");
         let equal = ratio(&rate(0.5, 0.1), &rate(0.5, 0.1), 2.0);

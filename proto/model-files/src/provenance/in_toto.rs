@@ -72,7 +72,7 @@ pub(super) fn statement(lineage: &Lineage, model_sha256: &str, released_at: &str
     })
 }
 
-/// Returns securesystemslib's default ID for a public key. Its verifiers skip signatures without this ID.
+/// Returns securesystemslib's default ID for a public key. That library's verifiers skip signatures without this ID.
 fn key_id(pem: &str) -> String {
     // The canonical JSON of securesystemslib escapes only quotation marks and backslashes.
     let key = format!(

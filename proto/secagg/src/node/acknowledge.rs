@@ -18,8 +18,10 @@ const MAX_UPLOAD_REQUESTS: u8 = 16;
 
 /// The state of a node that has released its masked vector.
 pub(super) struct Uploaded {
+    /// The nodes that are permitted to upload (P2 in `PROTOCOL.md`).
     pub(super) granted: NodeSet,
     pub(super) granted_hash: Digest,
+    /// The root hash over the chunk hashes of this node's masked vector.
     pub(super) root: Digest,
     pub(super) upload: Upload,
     /// Number of times that the aggregator has requested the upload.

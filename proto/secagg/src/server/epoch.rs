@@ -1,7 +1,8 @@
 //! Key epoch setup at the aggregator, which relays public keys and encapsulations and learns no secret key.
 //!
-//! It collects each node's *hello* (public keys and a coin commitment) and broadcasts their list, the *roll*. For a
-//! sparse graph it then collects the *coins*, the nodes' random contributions to the graph.
+//! It collects each node's *hello* (public keys and a coin commitment) and broadcasts their list, the *roll*. If the
+//! communication graph is sparse, the aggregator then collects the *coins*, the nodes' random contributions to the
+//! graph.
 
 use std::collections::BTreeMap;
 
@@ -24,13 +25,14 @@ use crate::workers;
 /// The aggregator's state machine for the setup of one epoch.
 ///
 /// It waits for every node of the roster. [`Self::deadline`] continues without the missing nodes, which are then not
-/// members of the epoch and cannot be invited. The exception is a node that does not reveal its coin: the epoch then
-/// restarts without that node. If setup simply continued, the last node to reveal could choose among graphs at no cost.
+/// members of the epoch and cannot be invited to its rounds. The exception is a node that does not reveal its coin: the
+/// epoch then restarts without that node. If setup simply continued, the last node to reveal could choose among graphs
+/// at no cost.
 pub struct ServerEpoch {
     config: ServerConfig,
     epoch: u32,
     restart: u8,
-    /// Nodes that were never invited.
+    /// Nodes that were left out of this setup from its start: the `without` argument of `open`.
     uninvited: NodeSet,
     /// Nodes that did not reveal their coin in this epoch.
     excluded: NodeSet,
@@ -104,7 +106,7 @@ impl ServerEpoch {
             return Err(stale("it belongs to another epoch, job or roster"));
         }
         if self.excluded.contains(from) || self.uninvited.contains(from) {
-            return Err(stale("it is left out of this epoch"));
+            return Err(stale("the sender is left out of this epoch"));
         }
         match message {
             NodeMessage::EpochHello(hello) => self.on_hello(from, hello)?,
@@ -233,7 +235,7 @@ impl ServerEpoch {
             _ => return Ok(()),
         };
         let Some(hello) = roll.hellos.get(&from) else {
-            let what = "it is not in the epoch".to_owned();
+            let what = "the sender is not in the epoch".to_owned();
             return Err(Fault::Stale { who: Party::Node(from), what });
         };
         if reveal.roll != roll.digest {
@@ -267,7 +269,7 @@ impl ServerEpoch {
             return refuse("sent encapsulations under another transcript");
         }
         if !facts.members.contains(from) {
-            let what = "it is not in the epoch".to_owned();
+            let what = "the sender is not in the epoch".to_owned();
             return Err(Fault::Stale { who: Party::Node(from), what });
         }
         let peers = graph.peers(from).intersection(&facts.members);
@@ -296,7 +298,7 @@ impl ServerEpoch {
             _ => return refuse("confirmed its keys before the key exchange finished"),
         };
         if !recipients.contains(from) {
-            let what = "it is not in the epoch".to_owned();
+            let what = "the sender is not in the epoch".to_owned();
             return Err(Fault::Stale { who: Party::Node(from), what });
         }
         if done.transcript != facts.transcript {

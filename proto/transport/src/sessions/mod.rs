@@ -31,7 +31,7 @@ const SERVICE: &str = "tributary.v1.Federation";
 const PATH: &str = "/tributary.v1.Federation/Session";
 
 /// The header that negotiates the heartbeat ("pulse"). The node requests an interval in milliseconds between empty
-/// frames, and the aggregator confirms it.
+/// frames, and the aggregator replies with the interval that it will use.
 const PULSE_HEADER: &str = "tributary-pulse";
 /// Minimum and maximum heartbeat interval, in milliseconds.
 const PULSE_MILLIS: (u64, u64) = (100, 3_600_000);

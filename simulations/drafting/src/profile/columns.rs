@@ -1,7 +1,8 @@
 //! A profile of each column of a table: statistics of its numbers, its distinct values with their row and person
 //! counts, and a sample of its cells.
 //!
-//! The table is read once, and the memory does not grow with the number of rows. No decisions are made here.
+//! The table is read once, and the memory does not grow with the number of rows. The `decide` module, not this one,
+//! chooses how a job uses each column.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -29,8 +30,8 @@ const COUNTED_VALUES: (usize, usize) = (2_000, 100_000);
 /// continuous.
 const MAX_NON_INTEGER_VALUES: usize = 2_000;
 
-/// Distinct persons are counted up to this number for each value, because no minimum frequency for listing a value is
-/// higher.
+/// Distinct persons are counted up to this number for each value, because a drafted job never requires more persons
+/// than this to list a value as a category.
 pub(crate) const MAX_COUNTED_PERSONS: u64 = 10;
 
 /// The code of an empty cell.
@@ -152,7 +153,7 @@ impl Column {
         self.texts == 0 && self.numbers.count > 0
     }
 
-    /// Whether the cells that have a value are numbers, apart from a stray word such as a unit.
+    /// Whether there are more than 20 numeric cells for each non-numeric one, such as a stray unit of measurement.
     pub fn is_nearly_numeric(&self) -> bool {
         self.numbers.count > 20 * self.texts
     }
@@ -300,8 +301,8 @@ impl Column {
         code
     }
 
-    /// Reclassifies missing-value markers that the column's other words show to be real values, and frees the maps from
-    /// values to their codes.
+    /// Reclassifies missing-value markers that the column's other words show to be real values (such as `NA` among
+    /// two-letter country codes), and frees the maps from values to their codes.
     fn finish(&mut self) {
         let is_value =
             |marker: &&Value| is_real_value(&marker.text, self.values().map(|v| v.text.as_str()));

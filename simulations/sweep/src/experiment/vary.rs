@@ -1,4 +1,5 @@
-//! Expands a `[[vary]]` entry into one job per combination of its listed values.
+//! Expands a `[[vary]]` entry into one *cell* (a training run of the sweep) per combination of the entry's listed
+//! values.
 //!
 //! This module works on raw TOML. The job and scenario parsers validate the result.
 

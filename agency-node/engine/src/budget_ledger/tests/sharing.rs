@@ -1,4 +1,5 @@
-//! Tests of accounts that datasets about the same people share, and of the privacy unit that jobs must protect.
+//! Tests of privacy budget accounts that are shared by several datasets about the same people, and of the privacy unit
+//! that jobs must protect.
 
 use super::*;
 
@@ -161,7 +162,8 @@ fn evaluation_that_runs_in_both_copies_is_charged_twice() {
     assert!(charged >= 2.0 * release_rdp, "charged {charged}, but one release costs {release_rdp}");
 }
 
-/// A refund for one job may exceed the charges of the next job, whose delta terms must still count.
+/// The copy's total charge falls if the refund for one job exceeds the charges of the next job. The original ledger
+/// must still absorb that next job's delta terms.
 #[test]
 fn delta_is_absorbed_also_where_less_was_charged_than_before() {
     let identity = identity();
@@ -185,8 +187,8 @@ fn delta_is_absorbed_also_where_less_was_charged_than_before() {
     assert!(before > 0.0 && delta(&original) >= 2.0 * before);
 }
 
-/// A ledger that predates Gaussian accounting has no Gaussian costs, so the account continues under Renyi accounting
-/// with the spending of both.
+/// A ledger that predates Gaussian accounting has no Gaussian costs, so an account that absorbs such a ledger continues
+/// under Renyi accounting with the spending of both ledgers.
 #[test]
 fn absorbing_a_renyi_only_ledger_switches_to_renyi_accounting() {
     let identity = identity();
@@ -209,7 +211,8 @@ fn absorbing_a_renyi_only_ledger_switches_to_renyi_accounting() {
     assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), new.status("d"));
 }
 
-/// If a copy lost entries, their charges are unknown, and the copy's limit does not bound them in Renyi divergence.
+/// If a copy lost entries, their charges are unknown, and the copy's epsilon limit gives no bound on the Renyi cost of
+/// those charges.
 #[test]
 fn absorbing_a_written_off_ledger_exhausts_the_budget() {
     let identity = identity();

@@ -181,7 +181,8 @@ fn first_round_sets_the_control_variate_to_the_mean_gradient() {
     let mut silos = Silos::new(true, &tables());
     let before = silos.state.clone();
     silos.run_round(&[0, 1, 2, 3, 4]);
-    // Computes (x - y) / (K eta) by uncorrected local training, which is equivalent because c and c_i are still zero.
+    // Computes (x - y) / (K eta) for the parameters x before and y after K local steps with learning rate eta. Local
+    // training needs no SCAFFOLD correction here, because c and c_i are zero in the first round.
     let settings = tributary_training::local::LocalTraining {
         epochs: 20,
         batch_size: 10,

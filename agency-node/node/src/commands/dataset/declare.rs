@@ -1,9 +1,9 @@
 //! The `agency-node dataset declare` command, which corrects the declared number of records.
 //!
 //! A job's manifest contains each agency's declared number, from which all parties derive how sums are scaled and
-//! clamped. A node participates only while its own number is unchanged, so the number cannot change until the jobs that
-//! use it have ended. A job's results and costs are always computed with the number in its manifest, even after a
-//! change.
+//! clamped. A node participates only while its own declared number equals the one in the manifest, so the number cannot
+//! change until the jobs that use it have ended. A job's results and costs are always computed with the number in its
+//! manifest, even after a change.
 
 use anyhow::{Context as _, bail, ensure};
 use tributary_job::Manifest;
@@ -29,7 +29,7 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
     // the table itself is within the limit.
     if records <= MAX_RECORDS_PER_NODE && row_before_lock.declared_records > MAX_RECORDS_PER_NODE {
         let table = row_before_lock.records().map_err(anyhow::Error::msg)?;
-        table.check().with_context(|| format!("{name} keeps its declared records"))?;
+        table.check().with_context(|| format!("{name} keeps its declared record count"))?;
     }
     let ledger_lock =
         crate::state::ledger_handover::lock_ledger(dir.path(), "dataset declare").await?;

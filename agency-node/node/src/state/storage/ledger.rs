@@ -1,6 +1,6 @@
 //! Stores the budget ledger's entries in the database, and updates the head file after each. That file holds the
-//! ledger's length and last hash, which reveals a rollback of the database. The `book` table holds the entries, and
-//! `anchor` holds the first sequence number that was written with a head file.
+//! ledger's length and last hash, which reveals a rollback of the database. The `book` table holds the entries, and the
+//! `anchor` table holds the sequence number of the first entry for which the head file was updated.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_files::Flush;

@@ -1,7 +1,8 @@
 //! A trainer that computes record by record, for any `Network`.
 //!
-//! Each record has its own pass, so its gradient depends, bit for bit, only on that record and the parameters. Sums
-//! over privacy units are in f64, first within a microbatch and then over microbatches, on several threads.
+//! Each record has its own forward and backward pass, so its gradient depends, bit for bit, only on that record and the
+//! parameters. Sums over privacy units are in f64, first within a microbatch and then over microbatches, on several
+//! threads.
 
 mod gradient;
 
@@ -25,7 +26,7 @@ pub(super) trait Network: Send + Sync {
     /// Minimum number of records per prediction thread.
     const MIN_RECORDS_PER_THREAD: usize = MICROBATCH;
 
-    /// Parameters, laid out for the passes.
+    /// The parameters, in the memory layout that `forward` and `backward` read.
     type Weights: Send + Sync;
 
     /// Activations and gradients of one record, and other buffers.

@@ -1,5 +1,5 @@
 //! Adapters on a pretrained language model that every agency holds. The job names the model and pins its files, which
-//! every party verifies. Trainers implement the computation.
+//! every party verifies. This module only describes the model; the trainers implement its forward and backward passes.
 
 mod adapters;
 mod network;
@@ -121,7 +121,7 @@ pub(super) fn check_model_origin(
     require(revision.is_none_or(is_commit), &format!("{section}.revision"), problem)
 }
 
-/// Describes a public model for a steward. The name is untrusted, so the file's hash is shown too.
+/// Describes a public model for a steward. The name is untrusted, so the hash of a weights file is shown too.
 pub(super) fn describe_base(name: &str, sha256: &str) -> String {
     format!("{name:?} (file {})", sha256.get(..12).unwrap_or_default())
 }
@@ -171,7 +171,8 @@ impl Pretrained {
         self.microbatch.unwrap_or(1)
     }
 
-    /// Whether a single text has more logits than manifests before version 13 allow for a microbatch.
+    /// Whether a single text already exceeds the limits of `check_memory` on a microbatch's positions and logits. Such
+    /// a job needs manifest version 13 or later.
     pub fn has_long_texts(&self, data: &DataSpec) -> bool {
         let context = data.text.as_ref().map_or(0, |text| text.context);
         check_memory(1, context, self.resolved.network.vocabulary).is_err()
@@ -253,6 +254,7 @@ impl Family for Pretrained {
         }
     }
 
+    /// In the description, "It can repeat texts" refers to the fine-tuned model: the base model with the adapters.
     fn describe(&self, _: usize) -> String {
         format!(
             "adapters of rank {} on the pretrained language model {}, which this agency holds; the base model is \

@@ -96,7 +96,7 @@ impl Family for Transformers {
         {
             let has_trainable_parameters =
                 self.trains_head_alone() || !self.adapted_layers().is_empty();
-            let problem = "no linear layer of this base model matches its `targets` and `layers`, which leaves nothing to train";
+            let problem = "no linear layer of this base model matches the job's `targets` and `layers`, which leaves nothing to train";
             errors.require(has_trainable_parameters, "model.lora", problem);
         }
         errors.into_result()
@@ -167,6 +167,7 @@ impl Family for Transformers {
         }
     }
 
+    /// In the description, "It can repeat texts" refers to the fine-tuned model: the base model with the adapters.
     fn describe(&self, outputs: usize) -> String {
         let adapters = format!("adapters of rank {}", self.lora.rank);
         let head = format!("a head with {outputs} outputs");

@@ -1,4 +1,4 @@
-//! Tests that omitted settings are derived from the declared records and that explicit ones are kept.
+//! Tests that omitted settings are derived from the agencies' declared record counts and that explicit ones are kept.
 
 use super::*;
 use crate::manifest::Manifest;
@@ -23,6 +23,7 @@ fn job_with(training: &str, privacy: &str) -> JobSpec {
 #[test]
 fn job_needs_only_mode_epsilon_and_delta() {
     let spec = JobSpec::from_toml(&minimal_job()).unwrap();
+    // `open` marks the settings that the job file omits and whose defaults are not derived yet.
     assert!(spec.open.any());
     // The specification has valid values even before its defaults are derived.
     spec.validate().unwrap();

@@ -1,9 +1,9 @@
 //! Merges the schemas of the files in a Parquet folder.
 //!
-//! One row can add a column to its file (pandas stores the index once a row is removed), change a column's type, or
-//! remove a column. Schemas may therefore differ: the table has the columns that all files have or that cover most
-//! rows, and each file is read with its own types. The majority is determined at registration, and the columns are
-//! stored.
+//! Adding or removing a single row can add a column to that row's file (pandas stores the index once a row is removed),
+//! change a column's type, or remove a column. Schemas may therefore differ: the table has a column if all files have
+//! it, or if the files that have it hold more than half of all rows. Each file is read with its own types. The list of
+//! columns is determined and stored when the dataset is registered.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -19,16 +19,17 @@ use crate::source::{ColumnType, Table as _};
 /// The merged schema of several files.
 #[derive(Debug, Default)]
 pub(super) struct MergedSchema {
-    /// The columns that every file has or that cover most rows, in order of appearance.
+    /// The columns that are in every file, or in files with more than half of all rows, in order of appearance.
     pub(super) columns: Vec<String>,
     /// The types of the columns whose type is compatible across all files.
     pub(super) types: BTreeMap<String, ColumnType>,
-    /// The columns that are readable in just short of a majority of rows, so that adding or replacing one row could
-    /// make them usable.
+    /// The columns whose number of readable rows is exactly one short of a majority of all rows, so that adding or
+    /// replacing one row could make them usable.
     pub(super) tied: Vec<String>,
     /// The excluded columns, each with a file that lacks it and one that has it.
     partial: BTreeMap<String, [PathBuf; 2]>,
-    /// The columns that have an unsupported type in some file and are not readable in most rows, each with that file.
+    /// The columns that have an unsupported type in some file and are readable in at most half of all rows, each with
+    /// the first such file.
     unusable: BTreeMap<String, PathBuf>,
 }
 
