@@ -1,4 +1,4 @@
-//! The data that a coordinator needs, besides the manifest and the state, to resume after a restart.
+//! The data that a coordinator needs, besides the manifest and the model state, to resume after a restart.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ pub struct Snapshot {
     pub completed: u32,
     /// Next unused attempt number of the running round.
     pub next_attempt: u16,
-    /// The number of attempts, over all rounds, that count towards the plan's limit.
+    /// The number of attempts, over all rounds, that count towards the plan's limit on attempts (rounds plus spare
+    /// attempts). Attempts of empty rounds, and attempts that failed before the upload grant, do not count.
     pub spent: u32,
     /// The head of the job log.
     pub head: Head,

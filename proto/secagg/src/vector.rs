@@ -21,8 +21,8 @@ pub struct Shape {
     pub bits: LaneBits,
 }
 
-/// Root of a whole vector under a context: the hash over its length, its lane
-/// width and the hashes of its chunks of [`crate::CHUNK_LANES`] packed lanes.
+/// Root of a whole vector: the hash over `kind`, the attempt's context hash `ctx`, the vector's length and lane width,
+/// and the hashes of the vector's chunks of [`crate::CHUNK_LANES`] packed lanes.
 #[must_use]
 pub fn vector_root(kind: VectorKind, ctx: &Digest, bits: LaneBits, lanes: &Lanes) -> Digest {
     let chunks = 0..chunk_count(lanes.len());

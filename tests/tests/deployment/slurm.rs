@@ -161,7 +161,8 @@ fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
     // The file has a header and one row per seed.
     assert_eq!(read("results.csv").lines().count(), 1 + 4, "{}", read("slurm/tables.txt"));
     assert!(read("slurm/tables.txt").contains(read("results.md").trim_end()));
-    // All cells are cached, so running the sweep again locally prints the same results table.
+    // The results of all the sweep's simulations are cached, so running the sweep again locally prints the same results
+    // table.
     let mut rerun = Command::new(binaries::path(Program::Simulate));
     rerun.args(["sweep", "--trainer", "reference", "--out"]).arg(&out).arg(&file);
     assert!(call_within(&mut rerun, JOB_TIMEOUT).ok().contains(read("results.md").trim_end()));

@@ -18,7 +18,8 @@ pub enum Init {
     Zeros,
     /// All one.
     Ones,
-    /// Uniform in `[-bound, bound)`, a function of the seed and the parameter's position.
+    /// Uniform in `[-bound, bound)`, a function of the seed and the parameter's index in the order in which parameters
+    /// were added.
     Uniform(f64),
 }
 
@@ -168,8 +169,8 @@ impl Parameters {
         Ok(())
     }
 
-    /// Stores a frozen weight in the data type of matrix products. Results are bit-identical, and bfloat16 halves its
-    /// memory.
+    /// Stores a frozen weight in the data type of matrix products. Results are bit-identical, and bfloat16 halves the
+    /// weight's memory.
     ///
     /// # Errors
     /// A failure of libtorch.
@@ -210,7 +211,7 @@ impl Parameters {
     }
 
     /// Returns a copy whose trainable values are slightly perturbed, so that values that are initialised to zero become
-    /// nonzero. Zero weights would hide dependence between rows from `probe_independence`.
+    /// nonzero. Zero weights would hide dependence between the rows of a batch from `probe_independence`.
     pub(crate) fn perturbed(&self) -> Result<Self, PerSampleError> {
         let mut perturbed_copy = self.shared();
         let mut flat = perturbed_copy.flat()?;

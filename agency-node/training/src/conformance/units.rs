@@ -1,4 +1,5 @@
-//! Checks privacy units of several records: each is summed, clipped as a whole, and independent of other units.
+//! Checks privacy units of several records: the gradients of a unit's records are summed, and this sum is clipped as a
+//! whole and is independent of other units.
 
 use super::SuiteConfig;
 use super::fixtures::{Case, Random, Records, cases, distance, norm};
@@ -124,8 +125,8 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
 }
 
 /// A unit contributes the same alone, at every position, and among any other units. The result is bit-identical if only
-/// one of its records has a gradient. Otherwise it may differ by summation order, which the rounding error bound
-/// `unit_float_error` covers.
+/// one of the unit's records has a nonzero gradient. Otherwise the result may differ by summation order, which the
+/// rounding error bound `unit_float_error` covers.
 pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let nan_records = case.constant_records(MICROBATCH + 40, f32::NAN);
@@ -166,7 +167,8 @@ pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
     }
 }
 
-/// One non-finite record zeroes its whole unit. The unit is counted once, and other units are unaffected.
+/// One non-finite record zeroes its whole unit. The unit is counted once in `non_finite`, and other units are
+/// unaffected.
 pub(super) fn a_non_finite_record_zeroes_its_unit(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let good = case.random_records(20, 2.0, 58);

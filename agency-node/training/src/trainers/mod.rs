@@ -199,7 +199,8 @@ mod tests {
         let image = ImageShape { height: 6, width: 6, channels: 1 };
         let model = Cnn { image, channels: vec![4], kernel: 3, pool: 2, microbatch: 8 };
         // The model has 57 parameters, 16 convolution positions with 9 inputs and 4 outputs each, and 4 pixels after
-        // pooling.
+        // pooling. The 9 inputs and the 4 outputs are each padded to 16 values, and the trainer stores six values per
+        // pooled output.
         let bytes = bytes_per_thread(&ModelSpec::Cnn(model), 36, 1);
         assert_eq!(bytes, (4 * 10 + 17) * 12 + 4 * (16 * (16 + 16) + 6 * 4 * 16));
         let eight = NonZeroUsize::new(8).unwrap();

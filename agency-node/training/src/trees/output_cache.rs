@@ -40,7 +40,7 @@ pub(super) struct CachedRecords {
     intercepts: Vec<f32>,
     /// Raw outputs, `[records, outputs]`.
     pub(super) outputs: Vec<f32>,
-    /// The last round's change to each output, for momentum.
+    /// The latest boosting round's change to each output, for momentum.
     steps: Vec<f32>,
 }
 

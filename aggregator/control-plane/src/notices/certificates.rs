@@ -24,7 +24,7 @@ const MAX_SIGN_IN_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The party that a certificate identifies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Holder {
-    /// An agency, or a person as role and name.
+    /// An agency's name, or a person's `role/name`.
     Member(String),
     /// The portal. Its display text, "the web pages", is part of a stored deduplication key: never reword it.
     Portal,
@@ -51,7 +51,7 @@ pub struct Expiry {
     pub ends: i64,
     /// Whether the expiry is close enough for a notification.
     pub is_due: bool,
-    /// Whether less than a third of its lifetime is left. For the authority it equals `is_due`.
+    /// Whether less than a third of the certificate's lifetime is left. For the authority, this field equals `is_due`.
     pub is_old: bool,
 }
 

@@ -13,8 +13,8 @@ fn declared_maxima_make_narrow_lanes() {
         let p = ReleaseParameters { max_units_per_node, ..parameters() };
         Release::derive(&p).unwrap().lane_bits
     };
-    // Scale times clip norm is 10^4. With one unit at each of 20 nodes, twice the sum plus noise is 2 * (2e5 + 1.9e5)
-    // < 2^20. A large `max_units_per_node` needs 32 bits.
+    // Scale times clip norm is 10^4. With one unit at each of 20 nodes, a signed lane must span 2 * (largest sum +
+    // noise bound) = 2 * (2e5 + 1.9e5) < 2^20. A large `max_units_per_node` needs 32 bits.
     assert_eq!([1, 100, 1000, 1 << 20].map(bits), [20, 26, 29, 32]);
     // A minimal release needs only two bytes per lane.
     let p = ReleaseParameters {
@@ -42,7 +42,8 @@ fn privacy_is_independent_of_clamp_and_lane_width() {
     assert_eq!(narrow.rdp().unwrap(), wide.rdp().unwrap());
 }
 
-/// Each of a thousand nodes may add as much to its own coordinates as all of them together may add to a shared one.
+/// With `apart`, each coordinate belongs to one of the thousand nodes. That node may add as much to the coordinate as
+/// all nodes together may add to one coordinate without `apart`.
 #[test]
 fn a_node_may_fill_the_lanes_of_its_own_coordinates() {
     let release = |apart| {

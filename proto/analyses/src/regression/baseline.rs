@@ -1,7 +1,8 @@
 //! The baseline hazard of a differentially private Cox model.
 //!
-//! Time is first replaced by the cumulative hazard of all records together, from a noisy histogram. On that scale the
-//! baseline hazard changes slowly however skewed the times are, so a few intervals with a constant hazard describe it.
+//! Each time `t` is first replaced by `H(t)`, the cumulative hazard of all records together, which is estimated from a
+//! noisy histogram of the times. As a function of `H(t)`, the baseline hazard changes slowly however skewed the times
+//! are, so a few intervals with a constant hazard describe it.
 
 use super::design::{Design, Observation};
 use super::time_grid::{TimeBin, TimeGrid};
@@ -36,7 +37,8 @@ struct Bin {
 }
 
 impl Baseline {
-    /// Chooses intervals with equal event counts. The number of intervals grows with the ratio of events to noise.
+    /// Chooses intervals with equal event counts. The number of intervals grows with the ratio of the total event count
+    /// to `noise`, the standard deviation of the noise in each histogram count.
     pub fn new(grid: TimeGrid, mut histogram: Vec<TimeBin>, noise: f64) -> Self {
         // Trust only the bins between the first and last count above four noise standard deviations. Every bin keeps a
         // small positive event count, so that no hazard is zero.
@@ -75,8 +77,9 @@ impl Baseline {
         Self { grid, bins, widths, events }
     }
 
-    /// Returns the interval in which a record ends, and its exposure there. Tied events count half of their bin, which
-    /// approximates Efron's method.
+    /// Returns the interval in which a record ends, and the record's exposure there: the cumulative hazard from the
+    /// interval's start to the record's end. A tied event is exposed to half of its bin's hazard, which approximates
+    /// Efron's method.
     #[inline]
     pub fn locate(&self, observation: Observation) -> (usize, f64) {
         let (index, position) = self.grid.locate(observation.duration);

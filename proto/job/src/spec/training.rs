@@ -144,9 +144,9 @@ impl TrainingSpec {
         errors.require(momentum, "training.momentum", "must be in [0, 1)");
         if let Some(rule) = &self.server {
             errors.check(rule.validate().map_err(|error| error.within("training.server")));
-            let text = "training.server has beta1 instead: leave it out";
+            let text = "is replaced by training.server.beta1: remove training.momentum";
             errors.require(self.momentum == 0.0, "training.momentum", text);
-            let text = "training.server takes its place: leave it out";
+            let text = "is replaced by training.server: remove training.optimiser";
             errors.require(self.optimiser == OptimiserKind::Sgd, "training.optimiser", text);
         }
         errors.check(self.local.as_ref().map_or(Ok(()), LocalSpec::validate));

@@ -102,8 +102,8 @@ impl Graph {
         }
     }
 
-    /// Returns the holders of a dealer's shares: all nodes including the dealer in the complete graph, and its
-    /// neighbours in the sparse graph. The set is empty for an index outside the roster.
+    /// Returns the holders of a dealer's shares: all nodes including the dealer in the complete graph, and the dealer's
+    /// neighbours in the sparse (ring) graph. The set is empty for an index outside the roster.
     #[must_use]
     pub fn holders(&self, dealer: NodeIndex) -> NodeSet {
         match &self.shape {
@@ -112,8 +112,8 @@ impl Graph {
         }
     }
 
-    /// Returns the largest subset in which every node has at least `shamir_t` holders of its shares. Only the sum over
-    /// such a set can be unmasked.
+    /// Returns the largest subset of `set` that contains, for each of its nodes, at least `shamir_t` holders of that
+    /// node's shares. Only the sum over such a set can be unmasked.
     #[must_use]
     pub fn openable_subset(&self, set: NodeSet, shamir_t: u16) -> NodeSet {
         let mut set = set;
@@ -128,7 +128,8 @@ impl Graph {
         }
     }
 
-    /// Returns the minimum number of holders within `set` over all its nodes, or 0 for an empty set.
+    /// Counts, for each node of `set`, the holders of its shares that are also in `set`. Returns the smallest count, or
+    /// 0 for an empty set.
     pub(crate) fn min_holders(&self, set: &NodeSet) -> usize {
         set.iter().map(|node| self.holders(node).intersection(set).len()).min().unwrap_or(0)
     }

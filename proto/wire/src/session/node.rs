@@ -55,13 +55,13 @@ pub struct Hello {
     pub waiting_jobs: Vec<[u8; 32]>,
     /// Datasets that the agency has withdrawn, at most [`crate::limits::MAX_WITHDRAWALS`].
     pub withdrawals: Vec<Withdrawal>,
-    /// The position of the node's budget ledger. Older software omits it.
+    /// The length of the node's budget ledger and an identifier of its last entry. Older software omits this field.
     pub ledger: Option<LedgerMark>,
     /// Number of concurrent training jobs that the node accepts, from 1 to [`crate::limits::MAX_TRAINING_JOBS`]. It is
     /// 1 for older software.
     pub training_jobs: u32,
-    /// The node's training jobs other than the one in `resume`, without duplicates. Including that job, there are at
-    /// most [`crate::limits::MAX_TRAINING_JOBS`]. The total may exceed the current `training_jobs`.
+    /// The node's training jobs other than the one in `resume`, without duplicates. Together with the job in `resume`,
+    /// there are at most [`crate::limits::MAX_TRAINING_JOBS`]. The total may exceed the current `training_jobs`.
     pub other_jobs: Vec<Resume>,
 }
 

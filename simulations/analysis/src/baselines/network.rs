@@ -25,16 +25,17 @@ const MAX_PASSES: u32 = 12;
 const PATIENCE: u32 = 2;
 /// Minimum steps per pass. Small tables are repeated to reach it.
 const MIN_STEPS: usize = 100;
-/// Learning rate of the first pass. Pass `p` divides it by `1 + p / 2`.
+/// Learning rate of the first pass. Except in training to convergence, pass `p` (from 0) uses this rate divided by
+/// `1 + p / 2`.
 const LEARNING_RATE: f32 = 0.05;
 /// Heavy-ball momentum.
 const MOMENTUM: f32 = 0.9;
-/// Learning rate for regression, which uses Adam because its steps do not grow with the unbounded residuals.
+/// Learning rate for regression, which uses Adam because Adam's steps do not grow with the unbounded residuals.
 const ADAM_RATE: f32 = 0.005;
 /// Maximum passes when a network is trained to convergence.
 const MAX_CONVERGENCE_PASSES: u32 = 60;
-/// Training to convergence stops after this many passes without a better validation loss. After each earlier such pass,
-/// it restores the best parameters and halves the learning rate.
+/// Training to convergence stops once this many passes, consecutive or not, have failed to improve the validation loss.
+/// After each failed pass but the last, training restores the best parameters and halves the learning rate.
 const CONVERGENCE_PATIENCE: u32 = 5;
 /// Hyperparameters of a language model if the job does not configure local training.
 const LANGUAGE_DEFAULTS: LocalSpec = LocalSpec {

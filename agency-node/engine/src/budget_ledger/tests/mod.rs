@@ -35,7 +35,7 @@ pub(super) fn gaussian(noise_multiplier: f64) -> RdpCurve {
 
 /// Returns the terms of an account that predates Gaussian accounting.
 pub(super) fn renyi_limit(epsilon: f64) -> BudgetLimit {
-    // A thousandth of delta is withheld for the terms that do not come from noise.
+    // A thousandth of delta is reserved for masking, sampling and cryptography; the rest is available for the noise.
     let order = best_order(epsilon, 1e-6 * 0.999).unwrap();
     let rdp = epsilon - conversion_cost(order, 1e-6 * 0.999);
     BudgetLimit { gaussian: None, order, rdp, ..BudgetLimit::new(epsilon, 1e-6).unwrap() }
@@ -63,7 +63,7 @@ fn exhaustion_error_states_the_remaining_budget() {
         assert!(text.contains(phrase), "{text}");
     }
     assert!(matches!(refused, BudgetError::Exhausted(e) if e.epsilon_after_job > 2.0));
-    // A refusal leaves no trace: closing the first job makes room.
+    // The refusal reserved nothing, so job `b` can reserve budget once job `a` is closed.
     ledger.close("a", AT, &identity).unwrap().unwrap();
     ledger.reserve("d", "b", &cost(3.5, 1), AT, &identity).unwrap();
 }

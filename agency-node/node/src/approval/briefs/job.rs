@@ -16,7 +16,7 @@ pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
         brief.least_survivors, brief.colluders
     ));
     let policy_refusal = brief.policy.as_ref().map(|why| {
-        Text::from_markdown(format!("**the policy refuses it:** {}", escape_markdown(why)))
+        Text::from_markdown(format!("**the policy refuses the job:** {}", escape_markdown(why)))
     });
     let steward_refusal = brief.decision.as_ref().and_then(Decision::refusal);
     vec![
@@ -86,7 +86,7 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
     lines.push(match (work.local_epochs, work.local_steps) {
         (_, Some(k)) => format!(
             "{rounds}, with {k} steps in each, which are corrected by a control variate that this node computes from \
-             its records and keeps private until the job ends (SCAFFOLD)"
+             its records and never sends, but stores until the job ends (SCAFFOLD)"
         ),
         (0, None) => format!("{rounds}, one step of training in each"),
         (n, None) => format!("{rounds}, with {n} passes over the records in each"),

@@ -74,7 +74,7 @@ fn prompt_for_card(
         return Ok(None);
     };
     eprintln!(
-        "\nThe card tells researchers what {} holds. Queries can use only its columns.",
+        "\nThe card tells researchers what {} holds. Queries can use only the columns that the card lists.",
         row.name
     );
     if !terminal.confirm("Describe the dataset now", true)? {
@@ -96,7 +96,7 @@ fn prompt_for_card(
         ask_required("Permitted use (GRU any research, HMB health research, NRES anything)")?;
     eprintln!(
         "For each column give bounds (0..120) or values (female, male) from public knowledge, never from the records.\n\
-         `hidden` forbids its use, and an empty answer leaves it off the card."
+         `hidden` forbids the column's use, and an empty answer leaves the column off the card."
     );
     let mut column_sections = Table::new();
     for name in columns {

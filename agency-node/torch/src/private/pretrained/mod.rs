@@ -113,8 +113,8 @@ impl PretrainedDecoder {
         Ok(())
     }
 
-    /// Enables caching of the frozen blocks' output. `base` must identify everything besides the text that the output
-    /// depends on.
+    /// Enables caching of the frozen blocks' output. `base` is part of the cache's key. It must identify everything
+    /// that affects this output, except the input text.
     pub(crate) fn enable_cache(&mut self, lora: &LoraSpec, base: &str) {
         self.frozen_blocks = lora.blocks(self.network.layers).start as usize;
         self.frozen_cache = (self.frozen_blocks > 0)

@@ -18,8 +18,8 @@ const BLOCK_BYTES: u64 = 512;
 /// Two empty blocks, which end a tar.
 static END: [u8; 2 * BLOCK_BYTES as usize] = [0; 2 * BLOCK_BYTES as usize];
 
-/// Packs the files under `folder` with the modification time `modified_at`, in Unix seconds. Returns the archive's size
-/// in bytes and its chunks.
+/// Packs `files`. In the archive, each file is in the directory `folder` and has the modification time `modified_at`,
+/// in Unix seconds. Returns the archive's size in bytes and its chunks.
 pub fn tar(
     files: FileSender,
     folder: String,

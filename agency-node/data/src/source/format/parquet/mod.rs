@@ -41,12 +41,13 @@ pub struct ParquetTable {
     /// The index of the next row group. `remaining_rows` counts the undecoded rows of the open one.
     group: usize,
     remaining_rows: usize,
-    /// The number of decoded rows. `at` is the index of the next one.
+    /// The number of rows that the latest call of `decode` buffered. `at` is the index of the next buffered row to
+    /// return, and `row` counts all rows returned so far.
     decoded_rows: usize,
     at: usize,
     row: u64,
     zone: Zone,
-    /// The column types that were stored at registration.
+    /// The column types that were stored when the dataset was registered.
     stored_types: ColumnTypes,
 }
 
@@ -325,7 +326,7 @@ fn check_length(read: usize, requested_rows: usize) -> Result<(), DataError> {
     if read == requested_rows {
         return Ok(());
     }
-    let problem = "columns of different lengths; was it written completely?";
+    let problem = "columns of different lengths; was the file written completely?";
     Err(DataError::Malformed(format!("not a readable Parquet file: {problem}")))
 }
 

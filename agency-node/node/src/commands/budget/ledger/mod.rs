@@ -37,7 +37,7 @@ pub(crate) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     }
     print_accounts(&ledger);
     println!(
-        "budget ledger: {} entries, head {head}; keep a note of it off this machine",
+        "budget ledger: {} entries, head {head}; keep a note of the head off this machine",
         ledger.head().length
     );
     Ok(())
@@ -130,7 +130,7 @@ pub(crate) async fn absorb(dir: &DataDir, file: &Path, key: Option<&str>) -> any
     let key = key.map(VerifyingKey::from_hex).transpose()?;
     check_lines(&lines, &key.unwrap_or_else(|| identity.verifying_key())).with_context(|| {
         format!(
-            "{} is not a budget ledger signed by this key; give the ledger's signing key with --key",
+            "{} is not a budget ledger signed by the expected key (by default, this node's); give the ledger's signing key with --key",
             file.display()
         )
     })?;
@@ -161,7 +161,7 @@ async fn resolve_halt(
     }
     println!(
         "ATTENTION: the node still refuses to connect: the aggregator has seen a budget ledger with {} entries, and \
-         {} has {} or is a different ledger. Export it again from the newest copy",
+         {} (with {} entries) is older or is a different ledger. Export the ledger again from the newest copy of the node",
         halt.entries.unwrap_or_default(),
         file.display(),
         other_entries.len()
@@ -233,21 +233,21 @@ pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
     );
     if let Some(newest) = storage.ledger_head().read()?.filter(|head| !contains(&entries, head)) {
         bail!(
-            "{} ends at entry {}, and the budget ledger had {}: a newer export is needed; nothing was changed",
+            "{} ends at entry {}, and the budget ledger once had {} entries: a newer export is needed; nothing was changed",
             path.display(),
             entries.len(),
             newest.length
         );
     }
-    // If the head file exists, the check against it above has shown that the export is complete.
+    // If the head file exists, the comparison with that file above has shown that the export is complete.
     let has_head = storage.ledger_head().read()?.is_some();
     let mut ledger = BudgetLedger::replay(&entries)?;
     let missing = entries.get(lines.len()..).unwrap_or_default();
     storage.append_all(missing).await?;
     end_jobs(dir, &storage, Some(&mut ledger), ROLLBACK_END_REASONS).await?;
     if has_head {
-        // Close the jobs that are open only in the restored ledger entries. They began after this older database was
-        // written, so it lacks the data to resume them.
+        // Close the jobs that are open only in the restored ledger entries. The node's database is a copy from before
+        // those jobs began, so the database lacks the data to resume them.
         let open = ledger.accounts().values().flat_map(|account| account.open.keys());
         for job in open.cloned().collect::<Vec<String>>() {
             if let Some(entry) = ledger.close(&job, &timestamp(), &dir.identity()?)? {
@@ -281,7 +281,7 @@ pub(crate) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
         storage.ledger_head().read()?.filter(|lost_head| lost_head.length > local_head.length);
     let Some(lost_head) = lost_head.or(is_halted(&storage).await?.then_some(local_head)) else {
         bail!(
-            "the budget ledger is not behind its head file, and the aggregator has seen no other: there is nothing to write off"
+            "the budget ledger is not behind its head file, and the aggregator has seen no other ledger of this agency: there is nothing to write off"
         );
     };
     let entry = ledger.write_off(&lost_head, &timestamp(), &dir.identity()?)?;
@@ -301,7 +301,7 @@ async fn is_halted(storage: &Storage) -> anyhow::Result<bool> {
     Ok(storage.halt().await?.is_some_and(|halt| halt.why.is_some()))
 }
 
-/// Accepts the ledger as up to date although its head file is lost, or the aggregator reports a longer one.
+/// Accepts the ledger as up to date although its head file is lost, or the aggregator reports a longer ledger.
 pub(crate) async fn accept_head(dir: &DataDir, head: &str) -> anyhow::Result<()> {
     let storage = dir.storage_unchecked().await?;
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;

@@ -117,7 +117,7 @@ impl Provider {
     /// Discards cached credentials that the bucket has refused, and returns the remedy for the operator.
     pub(super) async fn on_refusal(&self) -> String {
         match self {
-            Self::Fixed(_) => "Credentials from AWS_* variables last until a restart: put new ones into a file that \
+            Self::Fixed(_) => "Credentials from AWS_* variables are fixed until a restart: put new ones into a file that \
                                `objects_credentials_file` names, or use web identity"
                 .to_owned(),
             Self::File(file) => {
