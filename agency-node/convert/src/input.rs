@@ -1,4 +1,5 @@
-//! The file to convert: its format, its catalog, and an unpacked copy if it is compressed.
+//! The file to convert: its format, its catalog (the separate file in which SAS keeps value labels), and an unpacked
+//! copy if the file is compressed.
 
 use std::io;
 use std::path::{Path, PathBuf};

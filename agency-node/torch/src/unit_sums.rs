@@ -1,8 +1,8 @@
 //! A network with its parameters, and gradient sums over batches of any kind of input.
 //!
-//! A row's gradient must be bit-identical whatever the other rows of its microbatch and its position among them.
-//! libtorch guarantees neither, so the independence probe ([`probe_independence`]) tests both on this machine, once per
-//! network. If the probe fails, rows are computed one at a time, which guarantees independence.
+//! The gradient of an input row (one example) must be bit-identical whatever the other rows of its microbatch and its
+//! position among them. libtorch guarantees neither, so the independence probe ([`probe_independence`]) tests both on
+//! this machine, once per network. If the probe fails, rows are computed one at a time, which guarantees independence.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -125,7 +125,8 @@ impl<N: Network> TrainerCore<N> {
         probe: impl FnOnce() -> Result<Inputs, TrainerError>,
     ) -> Result<ClippedSum, TrainerError> {
         let clip_norm = ClipNorm::new(clip_norm)?;
-        // With explicit privacy units, no microbatch mixes two units, so the probe is not needed.
+        // If `inputs` groups its rows into privacy units, such as persons, no microbatch mixes two units, so the probe
+        // is not needed.
         let microbatch = match inputs.units() {
             Some(_) => self.microbatch,
             None => self.private_microbatch(probe)?,

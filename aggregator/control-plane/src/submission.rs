@@ -61,7 +61,7 @@ pub struct Preview {
     pub refusals: Vec<String>,
 }
 
-/// Validates and queues a job. `from_job` names a finished job whose model it continues.
+/// Validates and queues a job. `from_job` names a finished job from whose model the new job starts.
 ///
 /// # Errors
 /// As [`preview`], and [`OperationError::Refused`] with a line for each foreseeable refusal.
@@ -281,7 +281,7 @@ pub async fn check_queue_quota(store: &Store, submitter: &str) -> Result<(), Ope
 }
 
 /// Derives a job's plan with placeholder record counts, so that inconsistent settings are rejected at submission and
-/// not after all agencies have connected. `continues_job` states whether it starts from another job's model.
+/// not after all agencies have connected. `continues_job` states whether the job starts from another job's model.
 pub fn provisional_plan(spec: &JobSpec, continues_job: bool) -> Result<Plan, OperationError> {
     if spec.privacy.mode == PrivacyMode::Central {
         return Err(OperationError::Invalid(

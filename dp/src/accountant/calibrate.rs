@@ -12,10 +12,10 @@ const BISECTION_TOLERANCE: f64 = 1e-7;
 /// Noise multiplier z, rounded upwards, so that `fixed` plus `steps` releases at sampling rate `q`
 /// cost at most `target_epsilon` at `delta`.
 ///
-/// `fixed` is the curve of everything else in the job (the statistics release); `correction` is what each step costs on
-/// top of its Gaussian part and does not depend on z ([`discrete_correction`](super::discrete_correction), or
-/// [`RdpCurve::zero`] with the default, non-compact encoding). The returned z is checked: its epsilon is at most the
-/// target.
+/// `fixed` is the Renyi DP curve of the job's releases whose noise does not depend on z, such as the release of the
+/// feature statistics; `correction` is what each step costs on top of its Gaussian part and does not depend on z
+/// ([`discrete_correction`](super::discrete_correction), or [`RdpCurve::zero`] with the default, non-compact encoding).
+/// The returned z is checked: its epsilon is at most the target.
 ///
 /// # Errors
 /// If a parameter is outside its domain, or [`DpError::Unreachable`] if even a very large z does not

@@ -118,8 +118,8 @@ pub struct Report {
     /// Every check.
     pub checks: Vec<Check>,
     /// Lower bound on the job's epsilon at the job's delta, with confidence `confidence`. It is measured on one planned
-    /// release, and is valid because a job makes at least one such release. It fills the field of the same name in a
-    /// privacy statement.
+    /// release, and is valid because a job makes at least one such release. It is the value for a privacy statement's
+    /// `audit_lower_bound`.
     pub audit_lower_bound: f64,
     /// Confidence of each epsilon bound.
     pub confidence: f64,

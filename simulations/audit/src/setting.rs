@@ -17,8 +17,8 @@ use tributary_training::{Batch, Rows, Trainer};
 use super::mechanism::{Mechanism, MechanismCall, Seed};
 use super::records::{Record, build_dataset, norm};
 
-/// Distance from the mean of an extreme value (one at a bound of its column), in standard deviations. This is the
-/// maximum that a node allows.
+/// The number of standard deviations between a column's mean and an extreme value (one at a bound of the column). This
+/// is the maximum that a node allows.
 const EXTREME_Z_SCORE: f32 = 6.0;
 
 /// Number of extreme records from which the canary is chosen.
@@ -28,8 +28,8 @@ const CANDIDATES: usize = 64;
 /// 3 and must be clipped. The ratio of noise to sensitivity does not depend on the clip norm.
 const MAX_PROBE_CLIP_NORM: f64 = 1.0;
 
-/// Resolution (integer units per root-mean-square coordinate) at which compact encoding's rounding error does not
-/// obscure a sum. It equals that of the default, non-compact encoding.
+/// Resolution (the root mean square of a clipped vector's coordinates, in integer units) at which compact encoding's
+/// rounding error does not obscure a sum. It equals that of the default, non-compact encoding.
 const FINE_RESOLUTION: f64 = 100.0;
 
 /// A job to audit.

@@ -398,7 +398,8 @@ const BANNED_CRATES: &[(&str, &str)] = &[
     ("native-tls", "it depends on OpenSSL"),
 ];
 
-/// Returns a description of every broken rule.
+/// Returns a description of every broken rule. `declared` has the direct dependencies of the workspace crates, and
+/// `resolved` also has those of the external crates.
 fn broken_rules(declared: &Edges, resolved: &Edges) -> Vec<String> {
     let mut found = Vec::new();
     let is_workspace_crate = |name: &str| declared.contains_key(name);

@@ -1,8 +1,8 @@
 //! The advisory lock that allows one writer per data directory and is released when its process exits.
 //!
 //! Two daemons on one directory would each keep a budget ledger in memory and see only half of the charges. A second
-//! lock controls writing the ledger, and a daemon lends it to commands. This module is independent of the directory's
-//! contents.
+//! lock controls writing the ledger, and a daemon lends that lock to commands. This module is independent of the
+//! directory's contents.
 
 use std::path::{Path, PathBuf};
 
@@ -35,8 +35,8 @@ pub struct DirLock {
 pub enum LockError {
     /// Another process writes here.
     #[error(
-        "{path} is in use by {holder}: stop that first (if it is the daemon, stop the daemon, run \
-         this, and start it again)"
+        "{path} is in use by {holder}: stop that process first (if it is the daemon, stop the daemon, run \
+         this command, and restart the daemon)"
     )]
     Held {
         /// The data directory.

@@ -70,7 +70,8 @@ impl fmt::Display for QueryRefusal {
     }
 }
 
-/// Returns the explanation and remedy for a refusal code.
+/// Returns the explanation and remedy for a refusal code. The text follows the agency's name, so a leading "it" or
+/// "its" means the agency. `--noise 40` is twice the default noise multiplier.
 fn advice(code: RefusalCode) -> &'static str {
     match code {
         RefusalCode::PolicyOperation => {

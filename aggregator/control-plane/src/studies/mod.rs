@@ -1,5 +1,5 @@
-//! Studies: a researcher requests access to a dataset, and each agency that has it decides whether the study's jobs may
-//! run.
+//! Studies: a researcher requests access to a dataset, and each agency that has the dataset decides whether the study's
+//! jobs may run.
 //!
 //! Local and remote calls share this code, and are authorised before they reach it. The server's hub of node sessions
 //! delivers studies to agencies and stores their decisions.
@@ -101,7 +101,8 @@ pub async fn all(view: &View) -> Result<Vec<StudyStatus>, OperationError> {
     statuses(view, view.studies().await?).await
 }
 
-/// Adds the agencies' decisions to these studies or charters.
+/// Adds the agencies' decisions to these studies or charters. A charter is the request that an agency approves to join
+/// a project.
 pub(crate) async fn statuses(
     view: &View,
     studies: Vec<StoredStudy>,
@@ -211,7 +212,7 @@ async fn require_addressed_entries(
         (
             "agencies",
             format!(
-                "none of them has a dataset {dataset}; omit this line to ask all agencies that have it"
+                "none of them has a dataset {dataset}; omit `agencies` to ask all agencies that have it"
             ),
         )
     } else {
@@ -305,7 +306,7 @@ struct AgencySnapshot {
     offered: BTreeMap<String, BTreeSet<String>>,
     connected: BTreeSet<String>,
     revoked: BTreeSet<String>,
-    /// Hidden datasets, whose agencies' decisions are hidden too.
+    /// The datasets that the caller may not see. An agency's decision on a study of such a dataset is hidden too.
     hidden: HiddenDatasets,
     joined: ProjectAgencies,
 }

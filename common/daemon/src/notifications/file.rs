@@ -1,4 +1,5 @@
-//! The file target. The file is reopened for each call, so it may be rotated or truncated at any time.
+//! The notification target that appends events to a file. The file is reopened for each append, so it may be rotated or
+//! truncated at any time.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};

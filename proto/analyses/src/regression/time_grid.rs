@@ -30,7 +30,8 @@ pub(super) struct TimeBin {
 }
 
 impl TimeGrid {
-    /// Creates bins whose distance from the lower bound grows geometrically, which suits skewed times and wide bounds.
+    /// Creates bins whose distance from the lower bound of the follow-up time doubles every `bins_per_octave` bins,
+    /// which suits skewed times and wide bounds.
     pub fn geometric(design: &Design, bins: usize, bins_per_octave: usize) -> Self {
         let (low, high) = design.duration.as_ref().map_or((0.0, 1.0), |time| time.range);
         let edge = |index: usize| {
@@ -51,7 +52,7 @@ impl TimeGrid {
         (bin, if end > start { ((time - start) / (end - start)).clamp(0.0, 1.0) } else { 1.0 })
     }
 
-    /// Adds `share` of a record to the histogram that begins at index `start`.
+    /// Adds a record, with the weight `share`, to the histogram that begins at index `start` of `out`.
     pub fn count(
         &self,
         observation: Observation,
@@ -74,7 +75,7 @@ impl TimeGrid {
         let bins = values.as_chunks::<VALUES_PER_BIN>().0.iter().take(self.bin_count());
         bins.map(|[events, positions, censored]| {
             let events = events / EVENT_FACTOR;
-            // The floor keeps a small, noisy event count from inflating the mean position.
+            // The lower limit on `events` keeps a small, noisy event count from inflating the mean position.
             let divisor = POSITION_FACTOR * events.max(3.0 * noise).max(1e-9);
             let event_position = (0.5 + positions / divisor).clamp(0.0, 1.0);
             // Allow for 2.5 standard deviations of noise and for rounding, so that records tied with the events stay

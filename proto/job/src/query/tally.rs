@@ -24,17 +24,17 @@ pub struct Tally {
     /// Whether rows are counted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rows: bool,
-    /// Further sums, with each column list at most once.
+    /// Sums over the values of columns. No two entries have the same `columns`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moments: Vec<Moments>,
-    /// A person's weight in a person count; see [`QuerySpec::with_person_weights`]. It is derived from the query and
-    /// not serialised. The default of 0 is treated as a weight of 1.
+    /// The amount that one person adds to a count of distinct persons; see [`QuerySpec::with_person_weights`]. It is
+    /// derived from the query and not serialised. The default of 0 is treated as a weight of 1.
     #[serde(skip)]
     pub weight: u32,
 }
 
-/// Sums of powers and products of one or two columns, over the rows in which they are present, and the count of the
-/// remaining rows.
+/// Sums of powers and products of one or two columns, over the rows in which none of these columns is missing, and the
+/// count of the remaining rows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Moments {

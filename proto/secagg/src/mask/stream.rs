@@ -32,6 +32,7 @@ enum Engine {
     AesNi(Schedule),
     #[cfg(target_arch = "aarch64")]
     Armv8Ce(Schedule),
+    /// The AES-CTR of the cryptographic module, AWS-LC.
     Module(Box<EncryptingKey>),
     Portable(Box<Aes256>),
 }
@@ -59,7 +60,8 @@ impl Stream {
         })
     }
 
-    /// Adds (or subtracts) the stream to `lanes`, from lane number `first` on.
+    /// Adds the stream to all of `lanes`, or subtracts it. `lanes[0]` is combined with lane number `first` of the
+    /// stream.
     pub(super) fn apply<L: Lane>(&self, sign: Sign, first: u128, lanes: &mut [L]) {
         match sign {
             Sign::Plus => self.apply_unaligned::<L, false>(first, bytes_of(lanes)),
@@ -105,7 +107,7 @@ impl Stream {
         bytes.copy_from_slice(&group[range]);
     }
 
-    /// Applies whole groups, starting at group number `first`.
+    /// Applies the stream to whole groups. `groups[0]` is combined with group number `first` of the stream.
     fn apply_groups<L: Lane, const MINUS: bool>(&self, first: u64, groups: &mut [Group]) {
         match &self.0 {
             // SAFETY: this variant exists only if `Stream::new` detected VAES, AVX2 and

@@ -135,8 +135,8 @@ fn the_work_of_each_round_is_the_same_for_all_samples() {
         let (_, last_misses) = first_run[5];
         match capacity {
             2000 => assert_eq!(last_misses, 0),
-            // The padding bound: five standard deviations above the expected sample of a tenth of the 480 uncached
-            // rows.
+            // The padding bound: five standard deviations above the expected sample size of 48, which is a tenth of the
+            // 480 uncached rows.
             512 => assert_eq!(last_misses, 82),
             _ => assert_eq!(last_misses, 256),
         }

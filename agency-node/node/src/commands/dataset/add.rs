@@ -141,7 +141,7 @@ impl AddArgs {
         if self.declared_records.is_none() {
             println!(
                 "{name}: {declared} is published as its number of records, rounded with room for growth; \
-                 --declared-records sets another one"
+                 --declared-records sets another number"
             );
         }
         Ok(())
@@ -260,7 +260,8 @@ pub(super) async fn register_dataset(
 /// Returns whether the ledger already has the dataset with this budget limit or shared account.
 fn has_same_budget(ledger: &BudgetLedger, name: &str, budget: &BudgetSource) -> bool {
     match budget {
-        // Ignore the Renyi order, which stays the same when a limit is lowered.
+        // Ignore the Renyi order. An account keeps its order when its limit is lowered, so the order may differ from
+        // that of a new account with the same epsilon and delta.
         BudgetSource::Own(limit) => {
             let guarantee = |l: &BudgetLimit| (l.epsilon, l.delta, l.unit);
             ledger.accounts().get(name).is_some_and(|d| guarantee(&d.limit) == guarantee(limit))
@@ -301,7 +302,7 @@ async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyho
             eprintln_hint!(
                 "warning: {:.0} % of the rows of the smaller table are in {} too. If these are the same people, they \
                  now have two budgets, and nothing bounds the sum: `agency-node dataset share-budget {name} --with \
-                 {}` merges them",
+                 {}` merges the budgets",
                 overlap_fraction * 100.0,
                 other.name,
                 other.name
@@ -311,8 +312,8 @@ async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyho
     Ok(())
 }
 
-/// Returns a warning if the declared count is far from the table's row count. A difference is allowed, and declaring
-/// more is normal because tables grow.
+/// Returns a warning if the declared count is below the table's row count, or more than ten times the row count. A
+/// difference is allowed, and declaring more is normal because tables grow.
 pub(super) fn declared_count_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
     if declared <= rows.saturating_mul(10) {
         return declared::excess_warning(dataset, declared, rows);
@@ -330,7 +331,7 @@ pub(crate) fn budget_limit(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLim
     if delta.is_nan() || delta < MIN_DELTA {
         bail!(
             "--delta {delta:e}: must be at least {MIN_DELTA:e}; the failure probability of masking \
-             and cryptography in every job counts against it"
+             and cryptography in every job counts against delta"
         );
     }
     BudgetLimit::new(epsilon, delta).with_context(|| {

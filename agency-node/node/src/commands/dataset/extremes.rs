@@ -38,8 +38,8 @@ pub(super) fn bound_warnings(data: &DataSpec, records: &Records) -> anyhow::Resu
             if bound == extreme && bound != 0.0 {
                 warnings.push(format!(
                     "column {column:?}: the job's {name} = {bound} equals the smallest or largest value in your \
-                     records. If it was taken from them, the job and its model reveal it, and epsilon does not cover \
-                     that: ask for a bound that is public knowledge"
+                     records. If the bound came from the records, the job and its model reveal that value without \
+                     differential privacy: ask the researcher for a bound that is public knowledge"
                 ));
             }
         }

@@ -54,7 +54,7 @@ fn check_job_log(
 ) -> anyhow::Result<u64> {
     ensure!(
         !stored.is_empty(),
-        "no checkpoint of job {job} was kept here: this node was not in it, or saw no certified round"
+        "no checkpoint of job {job} was kept here: this node was not in that job, or saw no certified round"
     );
     let file = File::open(job_log).with_context(|| format!("reading {}", job_log.display()))?;
     let mut hashes = Vec::new();

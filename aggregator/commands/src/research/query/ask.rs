@@ -30,8 +30,8 @@ pub(super) struct QueryOutcome {
 }
 
 /// Runs a query, or reuses the answer of an identical one unless `again` is set. If an agency refuses or disconnects,
-/// the query is resubmitted without it; no budget has been charged at that point. `target_option` selects this
-/// aggregator in suggested commands.
+/// the query is resubmitted without that agency; no budget has been charged at that point. `target_option` is the
+/// command-line option that selects this aggregator, such as `--identity ada`; it is printed in suggested commands.
 pub(super) async fn run_query(
     client: &mut Client,
     target_option: &str,
@@ -204,8 +204,8 @@ fn resume_hint(job: &str, target_option: &str) -> String {
     format!("the query continues: `aggregator query {target_option} --job {job}` shows its answer")
 }
 
-/// Polls a job until it ends, and reports what it is waiting for. After `timeout`, it also returns if the job is
-/// waiting for disconnected or outdated agencies.
+/// Polls a job until it ends, and reports what the job is waiting for. Once `timeout` has elapsed, polling also stops
+/// if the job is waiting for disconnected or outdated agencies.
 async fn poll_until_ended(
     client: &mut Client,
     target_option: &str,

@@ -16,7 +16,8 @@ use crate::model::StoreError;
 /// Connection timeout per host, so that an unresponsive one leaves time for the next within [`CONNECT_TIMEOUT`].
 const PER_HOST_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Connects outside the pool, which would keep retrying and not report the cause.
+/// Connects without the connection pool, because the pool would keep retrying a failed connection and not report why it
+/// failed.
 pub(super) struct Dialer {
     server: Server,
     /// The `application_name` of this store's connections.

@@ -2,7 +2,8 @@
 //! the clip norms.
 //!
 //! A unit is a privacy unit. The meat is the mean outer product of the scores, as in the sandwich covariance. Pooled
-//! rounds are the final rounds, whose results are averaged.
+//! rounds are the final rounds, whose results are averaged. A rare level is a category that few records have. The
+//! baseline is the intercept, or a Cox model's baseline hazard.
 
 use super::moments::Moments;
 use super::tail::{Tail, VISIBLE_COUNT};
@@ -16,7 +17,8 @@ use crate::regression::triangle;
 /// One step changes the linear predictor of a nonlinear model by at most this much, as a root mean square.
 const MAX_PREDICTOR_STEP: f64 = 1.5;
 
-/// A step that changes the linear predictor by more than this began too far from the estimate to be pooled.
+/// A step that changes the linear predictor by more than this began too far from the solution for its round to be
+/// pooled.
 const MAX_POOLED_STEP: f64 = 0.3;
 
 /// The clip norm rises until the estimated bias from clipping is at most this many standard errors. These standard
@@ -58,8 +60,8 @@ pub(super) struct Measurement {
     pub matrix_noise: f64,
 }
 
-/// The state of the iteration. `ridge` and `cell_products` are the matrices of `TermMoments`, padded with zeros for the
-/// baseline. `trace_clip` bounds the trace of one unit's information matrix.
+/// The state of the iteration. `ridge` and `cell_products` are the matrices of the same names in `TermMoments`, padded
+/// with zeros for the baseline's parameters. `trace_clip` bounds the trace of one unit's information matrix.
 #[derive(Debug, Clone)]
 pub(super) struct Newton {
     pub point: Point,
@@ -81,7 +83,7 @@ pub(super) struct Newton {
     pub dispersion: f64,
     /// The distance from the outcome's mean to the farther of its bounds.
     outcome_reach: f64,
-    /// The largest total weight of a unit's rows, where the mean row has the weight 1.
+    /// The largest total weight of a unit's rows, with weights scaled so that their mean is 1.
     max_weight: f64,
     pub clip_norm: f64,
     /// A conservative estimate of the total by which the units' score norms exceed the final clip norm.
@@ -168,7 +170,7 @@ impl Newton {
         self.point.parameters.len() as f64
     }
 
-    /// Returns the noise of the pooled score, for a clip norm of 1 and one unit.
+    /// Returns the standard deviation of the noise in the pooled score, for a clip norm of 1 and one unit.
     pub fn pooled_score_noise(&self) -> f64 {
         self.noise
             / ((INFORMATION_ROUNDS + MEAT_ROUNDS) as f64 * (1.0 - POOLED_MATRIX_SHARE)).sqrt()
@@ -247,7 +249,7 @@ impl Newton {
         }
     }
 
-    /// Raises the clip norm until the bias that the tail predicts is no larger than [`MAX_CLIPPING_BIAS`].
+    /// Raises the clip norm until the bias that the tail predicts is at most [`MAX_CLIPPING_BIAS`] standard errors.
     fn cover_tail(&mut self, tail: &Tail, break_even: f64) {
         let initial = self.clip_norm;
         // 200 increases of 5 % can raise the clip norm by a factor of 17,000, which only corrupt sums require.
@@ -356,7 +358,8 @@ impl Newton {
     }
 
     /// Whether the Newton step from this measurement shows that a nonlinear model had not converged: for some term, the
-    /// step exceeded five noise standard deviations, or three if it also exceeded `MAX_POOLED_STEP`.
+    /// step exceeded five noise standard deviations, or exceeded three and also changed the linear predictor by more
+    /// than `MAX_POOLED_STEP`.
     pub fn has_moved_far(&self, from: &Measurement) -> bool {
         if self.family == Family::Linear {
             return false;

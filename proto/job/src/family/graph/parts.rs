@@ -1,5 +1,5 @@
-//! Validates a custom network's inputs and tensors: names, initialisation and index ranges. `shapes` validates their
-//! shapes.
+//! Validates a custom network's inputs and tensors: names, initialisation and index ranges. The module `shapes`
+//! validates their shapes.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,8 @@ const MAX_NAME_CHARS: usize = 256;
 /// The key that safetensors reserves, which cannot be a tensor name.
 const RESERVED: &str = "__metadata__";
 
-/// Maximum number of normally initialised values. Each costs one hash, eight times as much as a uniform value, and the
-/// aggregator draws them before any agency has seen the job.
+/// Maximum number of initial values that are drawn from a normal distribution. Each costs one hash, eight times as much
+/// as a uniform value, and the aggregator draws them before any agency has seen the job.
 const MAX_NORMALLY_INITIALISED: u64 = MAX_PARAMETERS / 8;
 
 /// Maximum initial value or scale. Six standard deviations of this size are still finite in f32.
@@ -47,7 +47,7 @@ impl Graph {
             }
             if let Some(from) = &tensor.base {
                 errors.check(check_name(from));
-                let problem = "is missing: a tensor takes its initial weights from this file";
+                let problem = "is missing: a tensor with `base` takes its initial weights from the base model";
                 errors.require(self.base.is_some(), "model.base", problem);
             }
         }

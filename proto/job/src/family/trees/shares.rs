@@ -1,7 +1,7 @@
 //! Estimates how the training records are distributed over the bins of each column.
 //!
-//! Uses only parts of a released forest (its `marginals`, or else the quantiles in its `cuts`), so the estimates reveal
-//! nothing new.
+//! Uses only values that a released forest already contains (its `marginals`, or else the quantiles in its `cuts`), so
+//! the estimates reveal nothing new.
 
 use super::Trees;
 use super::bins::bins;
@@ -51,9 +51,9 @@ fn number_shares(cuts: &[f32], bins: usize) -> Vec<f64> {
     let is_used = |boundary: Option<usize>| {
         boundary.and_then(|boundary| counts.get(boundary)).is_none_or(|n| *n > 0)
     };
-    // Each quantile was moved to the nearest bin boundary. Across a run of empty bins, the first boundary received the
-    // quantiles from the bin on its left, and the last boundary those from the bin on its right. Elsewhere a
-    // boundary's quantiles are divided evenly between its two bins.
+    // Each quantile was moved to the nearest bin boundary. Where consecutive bins are empty, the boundary before them
+    // received the quantiles from the bin on its left, and the boundary after them received those from the bin on its
+    // right. Elsewhere a boundary's quantiles are divided evenly between its two bins.
     shares_between(&counts, |boundary| {
         match (is_used(boundary.checked_sub(1)), is_used(Some(boundary + 1))) {
             (true, false) => 1.0,

@@ -1,7 +1,7 @@
 //! The kinds of attempt (one execution of a secure round), and the plan of each.
 //!
-//! The aggregator chooses the kind. It is part of the attempt's parameter hash, on which every mask key depends, so
-//! nodes that receive different kinds cannot produce a sum. No kind has a higher privacy cost than the plan accounts
+//! The aggregator chooses the kind. The kind is part of the attempt's parameter hash, on which every mask key depends,
+//! so nodes that receive different kinds cannot produce a sum. No kind has a higher privacy cost than the plan accounts
 //! for.
 
 use serde::{Deserialize, Serialize};
@@ -34,8 +34,8 @@ pub enum AttemptKind {
 pub struct Summands {
     /// The kind of the attempt that unmasked the sum.
     pub kind: AttemptKind,
-    /// The number of agencies whose vectors are in the sum. In a [`AttemptKind::WholeCohort`] attempt that is the
-    /// cohort.
+    /// The number of agencies whose vectors are in the sum. In a [`AttemptKind::WholeCohort`] attempt it equals the
+    /// size of the cohort.
     pub survivors: usize,
 }
 
@@ -75,12 +75,13 @@ pub struct AttemptPlan {
     pub kind: AttemptKind,
     /// The round's plan, with the noise of this attempt.
     pub operation: OperationPlan,
-    /// The hash that the attempt's context covers.
+    /// The attempt's parameter hash, on which every mask key depends.
     pub params_hash: Digest,
 }
 
 impl Plan {
-    /// Whether at most one attempt of this round is charged, so that its failure leaves the round empty.
+    /// Whether at most one attempt of this round is charged to the privacy budget. If that attempt fails, the round is
+    /// left empty: it does not change the model.
     #[must_use]
     pub fn pays_once(&self, operation: &OperationPlan) -> bool {
         operation.operation.is_training() && self.max_empty_rounds > 0
@@ -145,7 +146,8 @@ impl Plan {
 /// spare attempts.
 ///
 /// A job with very few rounds cannot afford to lose one. A job whose `spare_attempts` exceeds both the default and half
-/// of its rounds would lose most of its training. Both therefore reserve budget.
+/// of its rounds could lose most of its training if that many rounds were left empty. Both kinds of job therefore
+/// reserve budget.
 pub(crate) fn max_empty_rounds(spec: &JobSpec, version: Version) -> u32 {
     let (settings, rounds) = (&spec.secure_aggregation, spec.training.rounds);
     let default = SecureAggregationSpec::default().spare_attempts;

@@ -26,7 +26,7 @@ pub struct Agencies<'a> {
     tables: Tables,
     /// Each agency's own held-out rows, in the order of the roster.
     tests: Vec<Dataset>,
-    /// The trainer, which is shared so that all cells reuse its cached outputs of the frozen base.
+    /// The trainer, which is shared so that all cells reuse its cached outputs of the frozen base model.
     trainer: Mutex<Box<dyn Trainer>>,
 }
 
@@ -57,6 +57,7 @@ impl<'a> Agencies<'a> {
         let mut trainer = self.trainer.lock().unwrap_or_else(PoisonError::into_inner);
         let (trainer, job) = (trainer.as_mut(), &cell.job);
         let silos: Vec<&Dataset> = self.tables.silos.iter().map(|(_, silo)| silo).collect();
+        // The one model for all agencies: trained on the pooled rows if `passes` is set, and otherwise federated.
         let shared = match (cell.method, cell.passes) {
             (TrainingMethod::Alone, _) => None,
             (_, Some(passes)) => Some(passes.train(trainer, job, &silos, |_, _, _| Ok(()))?),
@@ -75,6 +76,7 @@ impl<'a> Agencies<'a> {
             can_train.push(can_train_alone);
             predictions.push(match (&shared, cell.passes) {
                 (Some(model), _) => {
+                    // Each agency adapts the shared model by fitting a constant that is added to the logits.
                     offsets.push(fit_offset(&predict_rows(trainer, model, silo)?));
                     predict_rows(trainer, model, test)?
                 }
