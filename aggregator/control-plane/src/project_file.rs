@@ -1,7 +1,8 @@
 //! The project file that an operator writes, and the charters that are derived from it for agencies.
 //!
 //! A charter is a document in the format of a study (data access request) for one dataset, which an agency approves to
-//! join the project. Charters do not list members, because membership changes and agencies could not verify it.
+//! join the project. Charters do not list members, because membership changes and agencies could not verify a member
+//! list.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,7 @@ use tributary_wire::limits::{MAX_DATASETS, MAX_PROJECT_MEMBERS, MAX_STUDY_BYTES,
 /// The prefix that marks a group in a member list.
 pub const GROUP_PREFIX: &str = "group:";
 
-/// The project name by which users select no project.
+/// The reserved value of `--project` that means "outside any project".
 pub const NO_PROJECT: &str = "none";
 
 /// A project.
@@ -110,7 +111,8 @@ impl Project {
                 commercial: false,
                 ethics: String::new(),
                 operations: Operation::ALL.to_vec(),
-                // JSON cannot represent non-finite numbers. Zero stands in for them and is rejected too.
+                // JSON cannot represent non-finite numbers. A non-finite epsilon becomes zero, which the validation
+                // below rejects.
                 epsilon: if self.epsilon.is_finite() { self.epsilon } else { 0.0 },
                 until: self.until.clone(),
                 project: Some(self.name.clone()),

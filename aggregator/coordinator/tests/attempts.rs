@@ -43,7 +43,8 @@ fn restart_node_before(f: &mut Federation, round: u32, message: fn(&NodeMessage)
     f.connect(0);
 }
 
-/// Finishes the job and returns one letter per round: `W` (whole cohort), `T` (dropout-tolerant) or `E` (empty).
+/// Finishes the job and returns one letter per round: `W` (whole cohort: no node may drop out), `T` (dropout-tolerant)
+/// or `E` (empty: the nodes send zeros, and the model is unchanged).
 fn attempt_kinds(f: &mut Federation) -> String {
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.step);

@@ -78,8 +78,8 @@ impl Node {
         edit_config(&path, changes)
     }
 
-    /// Writes a policy for these datasets and `min_survivors` that has a very high yearly epsilon limit, requires no
-    /// approval, and trusts the aggregator's roster.
+    /// Writes a policy with the given `datasets` and `min_survivors`. The policy has a very high yearly epsilon limit,
+    /// requires no approval, and trusts the aggregator's roster.
     pub fn write_permissive_policy(&self, datasets: &[&str], min_survivors: usize) -> Result<()> {
         self.write_policy(&[
             ("datasets = [\"flights\"]", &format!("datasets = {datasets:?}")),

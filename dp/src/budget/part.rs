@@ -37,7 +37,7 @@ impl Part {
         self == Self::All || self == unit
     }
 
-    /// Whether a unit can be in releases on both parts.
+    /// Whether one unit can affect both a release on `self` and a release on `other`.
     #[must_use]
     pub fn overlaps(self, other: Self) -> bool {
         Self::DISJOINT.into_iter().any(|unit| self.includes(unit) && other.includes(unit))

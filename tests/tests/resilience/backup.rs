@@ -69,8 +69,8 @@ fn job_resumes_after_restoring_an_up_to_date_backup() {
     federation.aggregator.kill();
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     let file = backup(&federation, "newest.tar", &[]);
-    // `backup restore` refuses to overwrite an existing database. After checking that, simulate the loss of the disk,
-    // of which only the keys were kept elsewhere.
+    // `backup restore` refuses to overwrite an existing database. After checking that, simulate the loss of the disk:
+    // only the backup and a separate copy of the keys remain.
     let over_existing = federation.aggregator.call(&["backup", "restore", file.to_str().unwrap()]);
     over_existing.refused(&[
         "aggregator.db already exists",

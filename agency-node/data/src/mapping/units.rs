@@ -1,7 +1,7 @@
 //! Named units of measurement for a mapping's `unit` setting. A conversion between two units of the same physical
 //! dimension is a factor and an offset.
 
-/// Name, dimension, and the scale and offset that convert to the dimension's base unit.
+/// Name, dimension, and the scale and offset that convert to the dimension's base unit: `value * scale + offset`.
 const UNITS: &[(&str, &str, f64, f64)] = &[
     ("C", "temperature", 1.0, 0.0),
     ("F", "temperature", 5.0 / 9.0, -160.0 / 9.0),
@@ -69,7 +69,7 @@ pub(super) fn conversion(text: &str) -> Result<(f64, f64), String> {
         let (name, dimension) = (from.0, from.1);
         return Err(format!(
             "unit = {text:?}: {name} is a {dimension} and {} a {}; for a conversion that depends on \
-             the substance use scale",
+             the substance, set `scale` instead of `unit`",
             to.0, to.1
         ));
     }
@@ -80,7 +80,7 @@ pub(super) fn conversion(text: &str) -> Result<(f64, f64), String> {
 fn find(name: &str) -> Result<&'static (&'static str, &'static str, f64, f64), String> {
     UNITS.iter().find(|unit| unit.0 == name).ok_or_else(|| {
         let known: Vec<&str> = UNITS.iter().map(|unit| unit.0).collect();
-        format!("there is no unit {name:?}; use scale and offset, or one of {}", known.join(", "))
+        format!("there is no unit {name:?}; set `scale` and `offset` instead, or use one of {}", known.join(", "))
     })
 }
 

@@ -1,4 +1,5 @@
-//! Reads numeric and count labels.
+//! Reads numeric and count labels. A count's exposure is the amount, such as a duration, over which events were
+//! counted.
 
 use tributary_job::LabelRange;
 use tributary_job::spec::LabelSpec;
@@ -14,7 +15,8 @@ pub(crate) struct NumericLabel {
     exposure: Option<usize>,
 }
 
-/// A row's label and exposure, scaled by their public bounds.
+/// A row's label, scaled by its public bounds, and its exposure as `ln(exposure) / MAX_LOG_EXPOSURE`, clamped to
+/// `[-1, 1]`.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct ScaledLabel {
     pub scaled_label: f32,

@@ -37,7 +37,7 @@ pub struct DeltaCost {
     /// sensitivity bound.
     pub additive: f64,
     /// Statistical distance between the real and ideal distributions: the sampler's total variation distance over all
-    /// releases, plus the cryptographic advantage. It is multiplied by `1 + e^epsilon`.
+    /// releases, plus the cryptographic advantage. The delta that it consumes is `distance * (1 + e^epsilon)`.
     pub distance: f64,
 }
 
@@ -52,7 +52,7 @@ pub struct PlannedReleases {
     pub count: u32,
     /// The number of attempts in `count` that are reserved for retries.
     pub spare: u32,
-    /// The parameters of the curve, used to suggest a noise multiplier that would fit.
+    /// The parameters of the curve, used to suggest a noise multiplier with which the job would fit the budget.
     pub parameters: Option<ReleaseParameters>,
     /// The subset of privacy units that the releases use.
     pub part: Part,
@@ -69,7 +69,7 @@ pub struct JobCost {
     pub releases: BTreeMap<Operation, PlannedReleases>,
     /// The delta consumed by masking, rounding, noise sampling and cryptography.
     pub delta: DeltaCost,
-    /// The guarantee in the job's privacy statement, at the best Renyi order. Static plans only.
+    /// The guarantee in the job's privacy statement, at the Renyi order that minimises epsilon. Static plans only.
     pub stated_guarantee: Option<StatedGuarantee>,
 }
 
@@ -220,8 +220,8 @@ impl JobCost {
 }
 
 impl Grant {
-    /// Converts a reservation of version 0.1, in which each charge entry stated its own cost. That version compared the
-    /// total charges to the reservation with a tolerance, so the reservation is slightly enlarged here.
+    /// Converts a reservation written by Tributary 0.1, in which each charge entry stated its own cost. That version
+    /// compared the total charges to the reservation with a tolerance, so the reservation is slightly enlarged here.
     pub(super) fn from_v1(rdp: f64, lines: BTreeMap<Operation, u32>) -> Self {
         let rdp = rdp * (1.0 + 1e-9);
         Self {

@@ -1,8 +1,9 @@
 //! A node's contribution to a round: sample, clip, sum, quantise and add the noise share.
 //!
 //! The steps follow the privacy argument (see `dp/`). The result of [`compute_lanes`] is the only value derived from
-//! records that is ever sent, and it is always masked. A lane is one element of that vector, an integer modulo `2^b`.
-//! Each kind of release (training, statistics, query and so on) has a submodule that turns records into its vector.
+//! records that is ever sent, and it is always masked. A lane is one element of that vector, an integer modulo `2^b`,
+//! where `b` is the plan's bit width. Each kind of release (training, statistics, query and so on) has a submodule that
+//! turns records into its vector.
 
 mod analysis;
 mod attribution;
@@ -207,11 +208,11 @@ pub(crate) fn compute_vector(
         return Err(ContributionError::PersonsUnprotected);
     }
     let persons = unit_grouping(operation, data)?;
-    // Truncating to the declared count would let an added unit displace another, which doubles the sensitivity. A
-    // private sum therefore includes all units that a node may hold, and the plan's bound on the sum's floating-point
-    // error (`FLOAT_ERROR`) is valid for that many. Beyond the declared count, clamping or lane overflow may cost
-    // accuracy but not privacy. Without noise, the sum is limited to the largest declared count, for which the lanes
-    // are sized.
+    // Truncating the table to the number of privacy units that the agency declared would let an added unit displace
+    // another, which doubles the sensitivity. A private sum therefore includes all units that a node may hold, and the
+    // plan's bound on the sum's floating-point error (`FLOAT_ERROR`) is valid for that many. Beyond the declared count,
+    // clamping or lane overflow may cost accuracy but not privacy. Without noise, the sum is limited to the largest
+    // count that any agency declared, for which the lanes are sized.
     let max_units = match operation.release() {
         Some(_) => data.max_records(),
         None => operation.max_records.min(data.max_records()),
@@ -272,8 +273,8 @@ impl<'a> RoundInput<'a> {
     /// the unit itself, so the result is still a Poisson sample.
     ///
     /// A unit of one subset must not affect a sum over the other, even through floating-point summation order.
-    /// Identical records are distinguished by position, so an added record can change the order of others. The units
-    /// are therefore sorted by content.
+    /// Identical records are assigned to subsets by position, so adding one can change the order of the units in the
+    /// other subset. The units are therefore sorted by content.
     fn retain_release_subset(&self, mut units: Vec<u32>) -> Vec<u32> {
         match self.operation.operation.part() {
             Part::All => return units,

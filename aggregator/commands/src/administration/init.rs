@@ -38,7 +38,8 @@ pub struct Init {
     /// directory that is already initialised keeps its keys.
     #[arg(long, value_name = "FILE", requires = "settings")]
     keys: Option<PathBuf>,
-    /// Add a section `[cluster]` with this `address` to the settings, so that all processes can share one file.
+    /// Add a section `[cluster]` with this `address` to the settings, so that all processes can share one --settings
+    /// file.
     #[arg(long, value_name = "HOST:PORT", requires = "settings")]
     cluster_address: Option<String>,
     /// The `listen` setting of the added `[cluster]` section.

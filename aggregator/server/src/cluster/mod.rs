@@ -1,6 +1,7 @@
 //! Cluster membership: this process's lease and the other processes on the same database.
 //!
-//! SQLite has a single process and does not use this module. `placement.rs` and the hub assign jobs to processes.
+//! An aggregator on SQLite has a single process and does not use this module. `placement.rs` and the hub assign jobs to
+//! processes.
 
 mod joining;
 mod member;
@@ -102,9 +103,9 @@ impl Cluster {
         self.remote_agencies.borrow().get(agency).cloned()
     }
 
-    /// Returns whether this process may take over jobs whose owner's lease has expired. If its own lease has expired
-    /// before, it must first hold the renewed lease for half a lease period: after a database outage, the others are
-    /// about to renew theirs.
+    /// Returns whether this process may take over jobs whose owner's lease has expired. If this process's own lease has
+    /// ever expired, the process must first hold the renewed lease for half a lease period: after a database outage,
+    /// the other processes are about to renew their leases too.
     pub(crate) fn may_take_over(&self) -> bool {
         let state = self.lease_state.borrow();
         state.held_since.is_some_and(|since| !state.has_lapsed || since.elapsed() >= LEASE / 2)
@@ -129,8 +130,8 @@ impl Cluster {
         self.wait_until(|state| !state.others.iter().any(|other| other == process)).await;
     }
 
-    /// Runs cluster-wide work while this process is the leader, which is the first process by name. Two processes may
-    /// briefly both act as leader.
+    /// Runs cluster-wide work while this process is the leader, which is the live process whose name sorts first. Two
+    /// processes may briefly both act as leader.
     pub(crate) async fn run_while_leader<F: Future>(&self, work: impl Fn() -> F) -> F::Output {
         let is_leader = |state: &LeaseState| {
             let has_earlier_name = state.others.iter().any(|other| *other < self.name);

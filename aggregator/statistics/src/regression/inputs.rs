@@ -70,7 +70,7 @@ pub(super) fn resolve_quantity(expression: &Expression, schema: &Schema) -> Resu
                 "log10" => &[Transformation::Log10],
                 "sqrt" => &[Transformation::Sqrt],
                 _ => {
-                    let known = "I, log, log1p, log2, log10 and sqrt, and for terms C, factor, relevel and offset";
+                    let known = "I, log, log1p, log2, log10 and sqrt, and C, factor, relevel and offset around a whole predictor";
                     return Err(expression.error(format!(
                         "{function}() cannot be used here; the functions are {known}"
                     )));
@@ -124,8 +124,9 @@ pub(super) fn resolve_quantity(expression: &Expression, schema: &Schema) -> Resu
     }
 }
 
-/// Resolves the outcome. For a category with two values, the value that means "yes" is coded as 1, or else the
-/// alphabetically later value, as in R. If `is_binary`, the larger of two numeric codes is coded as 1.
+/// Resolves the outcome. For a category with two values, the value that means "yes" is coded as 1. If neither means
+/// "yes", the alphabetically later value is coded as 1, as in R. If `is_binary`, the larger of two numeric codes is
+/// coded as 1.
 pub(super) fn resolve_outcome(
     expression: &Expression,
     schema: &Schema,
@@ -241,7 +242,7 @@ fn numeric_levels(quantity: &Quantity, schema: &Schema) -> Result<Vec<String>> {
     };
     ensure!(
         !values.is_empty(),
-        "{label} has too many or unknown values to be a category; use it as a number, or list them: C({label}, levels=c(1, 2, 3))"
+        "{label} cannot be a category, because its values are too many or not known; use it as a number, or list its levels: C({label}, levels=c(1, 2, 3))"
     );
     Ok(values.iter().map(f64::to_string).collect())
 }

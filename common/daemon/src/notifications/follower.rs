@@ -20,14 +20,16 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum retry delay. The delay starts at [`POLL_INTERVAL`] and doubles after each failure.
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
-/// Number of entries read per batch.
+/// Number of audit log entries in one read.
 const BATCH: u32 = 256;
 
-/// Maximum number of batches scanned before the target is called. While one recipient of a mail target keeps failing,
-/// the cursor stays in place, so its other recipients get only the notifications in these batches.
+/// Maximum number of reads of `BATCH` entries before the target is called. While one recipient of a mail target keeps
+/// failing, the cursor stays in place, so its other recipients get only the notifications among the
+/// `MAX_BATCHES * BATCH` entries from the cursor on.
 const MAX_BATCHES: usize = 64;
 
-/// Maximum number of later calls to try after an ambiguous refusal, before trying the newest notification.
+/// Maximum number of later calls to try after an ambiguous refusal (one that may concern either the content or all
+/// calls), before trying the newest notification.
 const MAX_LOOKAHEAD: usize = 8;
 
 /// Upper limit on the delay that a server can request with `Retry-After`.
@@ -67,8 +69,8 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// Starts the delivery tasks. A new target for selected notifications receives every event written after this
-    /// returns, and no history.
+    /// Starts the delivery tasks. A new target that selects kinds of notification receives the matching events written
+    /// after this returns, and no history. A new target for the whole audit log starts at the first entry.
     ///
     /// # Errors
     /// If the cursors cannot be read or stored.
@@ -238,7 +240,7 @@ impl<S: Source> DeliveryTask<S> {
     }
 
     /// Determines whether an ambiguous refusal concerns the content of `call`. It does if the target accepts a later
-    /// call and then refuses this one again. `later` is the queue of the following calls; those used as probes are
+    /// call and then refuses `call` again. `later` is the queue of the following calls; those used as probes are
     /// removed from it. `length` is the length of the audit log.
     async fn try_later_calls<'a>(
         &mut self,
@@ -341,8 +343,8 @@ impl<S: Source> DeliveryTask<S> {
         self.cursor = next;
         self.probed.retain(|sequence| *sequence >= next);
         self.metrics.set_pending(length.saturating_sub(next));
-        // If entries were only skipped, save the cursor once per batch: rescanning them after a restart is cheaper
-        // than a disk write per poll.
+        // If entries were only skipped, save the cursor once per `BATCH` entries: rescanning them after a restart is
+        // cheaper than a disk write per poll.
         if was_called || next.saturating_sub(self.saved_cursor) >= u64::from(BATCH) {
             let saved = self.source.save_cursor(&self.target.cursor_name(), Some(next)).await;
             match saved {

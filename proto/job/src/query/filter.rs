@@ -41,7 +41,7 @@ pub enum Filter {
     Any(Vec<Filter>),
     /// Negation.
     Not(Box<Filter>),
-    /// Compares a column's unclamped value with a constant.
+    /// Compares a column's value with a constant, without first clamping the value to the column's bounds.
     Compare {
         /// A column of numbers.
         column: String,

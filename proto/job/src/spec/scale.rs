@@ -9,7 +9,7 @@ pub struct Scale {
     max: f64,
     transform: Transform,
     centred: bool,
-    /// The transformed lower bound and the width of the transformed bounds.
+    /// With transform t, `low` is `t(min)` and `width` is `t(max) - t(min)`.
     low: f64,
     width: f64,
 }
@@ -25,7 +25,7 @@ impl Scale {
         fits.then_some(Self { min, max, transform, centred, low, width })
     }
 
-    /// Returns a feature's scale; `None` for a category or as for [`Self::new`].
+    /// Returns a feature's scale; `None` for a category, or if [`Self::new`] rejects the feature's bounds.
     #[must_use]
     pub fn from_feature(feature: &FeatureSpec) -> Option<Self> {
         match *feature {

@@ -64,6 +64,7 @@ impl ModelCard {
         let author_section = |title: &str, text: &Option<String>| {
             Section::new(title).paragraph(text.as_deref().unwrap_or(unspecified))
         };
+        // Shown if the card has no usable evaluation of the model. The wording is fixed.
         let unmeasured = wording.pick(
             "Not measured on the agencies' records, or the result was indistinguishable from \
              noise.",

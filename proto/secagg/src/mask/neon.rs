@@ -32,7 +32,8 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         // Reload the round keys for each batch. Otherwise the compiler would keep copies on the stack, which are never
         // wiped.
         let [rounds @ .., second_last, last] = &black_box(keys).0;
-        // The counter is big-endian, so its last byte is the word's highest, which `<< 56` addresses below.
+        // The counter is big-endian, so its last byte is the most significant byte of the byte-swapped `u64`, which
+        // `<< 56` addresses below.
         let counter = batch_index.wrapping_mul(8).swap_bytes();
         let mut state = [vdupq_n_u8(0); 8];
         for (block, state) in (0..).zip(&mut state) {

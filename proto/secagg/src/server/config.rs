@@ -15,7 +15,7 @@ use crate::sum::SpareBuffer;
 /// Default number of concurrent uploads.
 pub const DEFAULT_UPLOADS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
 
-/// The aggregator of a roster with its signing key.
+/// The aggregator's roster, signing key and resource limits.
 #[derive(Debug, Clone)]
 pub struct ServerConfig {
     pub(crate) roster: Arc<Roster>,
@@ -28,7 +28,8 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
-    /// The aggregator's configuration: one thread, [`DEFAULT_UPLOADS`] uploads at a time, all in memory.
+    /// The aggregator's configuration: one thread, [`DEFAULT_UPLOADS`] uploads at a time, and unfinished uploads kept
+    /// in memory.
     ///
     /// # Errors
     /// [`Fault::Misuse`] if the identity is not the roster's aggregator.

@@ -35,7 +35,7 @@ impl Unmasking {
         Self { masked, manifest, shares: BTreeMap::new() }
     }
 
-    /// Returns the dropouts: the granted nodes (P2) that are not survivors (U).
+    /// Returns the dropouts: the nodes that were allowed to upload (P2 in `PROTOCOL.md`) but are not survivors (U).
     fn dropped(&self) -> NodeSet {
         self.masked.granted.difference(&self.masked.survivors)
     }
@@ -81,8 +81,9 @@ impl Unmasking {
         Ok(())
     }
 
-    /// Builds evidence of a bad share. The holder has signed the shares that it accepted: its own in its commit, and
-    /// the others through the relay named in its `Ready`.
+    /// Builds evidence of a bad share. The holder has signed the shares that it accepted: its signed commit covers the
+    /// share that it dealt to itself, and its signed `Ready` names the relay message that carried the other dealers'
+    /// shares.
     fn bad_share_evidence(
         &self,
         core: &AttemptState,

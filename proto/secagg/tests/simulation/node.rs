@@ -21,7 +21,7 @@ pub struct Disk {
     pub epoch: Option<Vec<u8>>,
     /// The first key epoch that the node stored. Only `Driver::RestoresOldBackup` reads it.
     pub old_backup: Option<Vec<u8>>,
-    /// The (epoch, restart) of the last `EpochStart` that the node answered.
+    /// The key epoch's number and restart count in the last `EpochStart` that the node answered.
     pub answered: Option<(u32, u8)>,
     /// The attempts for which the node has charged its privacy budget.
     pub charges: Vec<RoundAttempt>,
@@ -116,7 +116,7 @@ impl NodeHost {
     }
 
     /// Returns whether the node cannot continue this session, because it has used the attempt's keys and no longer has
-    /// its state machine.
+    /// the attempt's state machine.
     pub fn is_past(&self, session: Session) -> bool {
         let Session::Attempt(at) = session else { return false };
         let open = self.open.as_ref().is_some_and(|open| open.at == at);
@@ -188,7 +188,7 @@ impl World {
         let host = self.host(node);
         let same = host.open.as_ref().is_some_and(|open| open.at == at);
         let Some(epoch) = &mut host.epoch else { return };
-        // The message is a duplicate, or belongs to a spent attempt.
+        // The message is a duplicate, or its attempt is no later than the last one that this node committed to.
         if same || epoch.last_spent().is_some_and(|last| last >= at) {
             return;
         }
@@ -322,7 +322,7 @@ impl World {
         }
     }
 
-    /// Sends the upload for as long as its original connection stays open.
+    /// Sends the upload's messages in order, and discards the rest if the node is disconnected.
     fn upload(&mut self, node: NodeIndex, upload: impl Iterator<Item = NodeMessage>) {
         for message in upload {
             if !self.links[usize::from(node.0)].connected {

@@ -152,8 +152,8 @@ pub(super) fn all(file: &Path, mapping: &str) -> Result<Vec<Task>, SimulationErr
 }
 
 fn query_task(name: &str, sql: &str, protects_persons: bool) -> Result<Task, SimulationError> {
-    // The table's values of `x` are the bounds below and their midpoint, which convert to integers exactly at any
-    // quantisation scale, so that nothing is rounded.
+    // The table's values of `x` are 2, 8 and 5 (the schema's bounds and their midpoint), which convert to integers
+    // exactly at any quantisation scale, so that nothing is rounded.
     let texts = |values: &[&str]| {
         let values = values.iter().map(|value| (*value).to_owned()).collect();
         Column::texts(Some(values))

@@ -10,7 +10,8 @@ use crate::engine::Now;
 const MAX_EVENTS_PER_HOUR: u32 = 100;
 
 /// Maximum bytes per hour that jobs may leave on disk if they end without sending any vector. Such jobs cost no privacy
-/// budget, and may be approved automatically or by a study. The limit allows more than a thousand typical jobs.
+/// budget, and may be approved automatically or by a study. The limit allows more than a thousand typical jobs per
+/// hour.
 pub(crate) const MAX_UNCHARGED_BYTES_PER_HOUR: usize = 16 << 20;
 
 /// Maximum number of offers that are remembered.
@@ -85,7 +86,7 @@ impl OfferLimiter {
         self.uncharged_bytes = self.uncharged_bytes.saturating_add(bytes);
     }
 
-    /// Whether the hourly limit allows another job.
+    /// Whether this hour's `uncharged_bytes` are still below `MAX_UNCHARGED_BYTES_PER_HOUR`.
     pub(crate) fn may_accept_job(&mut self, now: &Now) -> bool {
         self.begin_hour(now);
         self.uncharged_bytes < MAX_UNCHARGED_BYTES_PER_HOUR

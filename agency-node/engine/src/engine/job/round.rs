@@ -31,7 +31,8 @@ pub(in crate::engine) struct RunningAttempt {
     params_hash: Digest,
     /// The state after this round, with its hash. It is provisional until a quorum has certified the round.
     provisional: Option<(ModelState, Digest)>,
-    /// The client state that applies if this attempt's vector is in the certified sum.
+    /// The agency's next private state (SCAFFOLD control variate or personalised tensors), which applies if this
+    /// attempt's vector is in the certified sum.
     client_state: Option<Vec<f32>>,
     /// The vector's keyed digest in a round without noise, and empty otherwise.
     vector_digest: String,
@@ -143,7 +144,7 @@ impl ActiveJob {
             // skip this check and continue from the last confirmed value, because those tensors affect no other agency.
             let text = format!(
                 "this node cannot tell whether its vector of round {undecided_round} is in the model, so its control \
-                 variate is unknown; it does not participate until the job ends"
+                 variate is unknown; this node skips the rest of the job"
             );
             return Err(AttemptFailure(ReportCode::TrainingFailed, text));
         }
@@ -226,10 +227,10 @@ impl ActiveJob {
         certified_hash.unwrap_or_else(|| self.state.hash(&self.job.hash()))
     }
 
-    /// Checks the rules for rounds without noise, where an agency's vector is hidden only by the other vectors in the
-    /// sum. Exact sums over different cohorts would differ by an agency's vector, so the cohort must be the whole
-    /// roster and each agency may send only one distinct vector per round. That vector may be resent, and the budget
-    /// ledger rejects a different one independently of this check.
+    /// Checks the rules for rounds without noise (privacy mode `none`), where an agency's vector is hidden only by the
+    /// other vectors in the sum. Exact sums over different cohorts would differ by an agency's vector, so the cohort
+    /// must be the whole roster and each agency may send only one distinct vector per round. That vector may be resent,
+    /// and the budget ledger rejects a different one independently of this check.
     fn check_exact_sum(
         &self,
         ledger: &BudgetLedger,
@@ -478,8 +479,8 @@ impl ActiveJob {
             let code = match e {
                 BudgetError::AlreadyCharged { .. } if is_exact => {
                     let text = format!(
-                        "{e}. Without noise a round is repeated only with the same vector: two sums would differ by \
-                         what has changed. If {dataset}, this software or the training device has changed since, the \
+                        "{e}. Without noise a round is repeated only with the same vector: otherwise the two sums would \ \
+                         reveal the change. If {dataset}, this software or the training device changed after the first upload, the \ \
                          round cannot be repeated here any more, and the job has to be submitted again"
                     );
                     return AttemptFailure(ReportCode::AttemptSpent, text);

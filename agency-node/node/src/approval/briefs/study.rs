@@ -27,7 +27,7 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
         ];
     }
     let approval_exceptions = "A job still needs your approval if its model's provenance documents name this agency, if its feature bounds \
-     were read from a table, or if it uses a custom network, unless your approval covers those (`--own-networks`).";
+     were read from a table, or if it uses a custom network and you approved the study without `--own-networks`.";
     vec![
         requester_section(brief),
         Section::new("Purpose").facts([
@@ -38,7 +38,7 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
         Section::new("What may be computed")
             .list(study.operations.iter().copied().map(describe_operation))
             .paragraph(format!(
-                "Any job on {} that names this study may compute these until {}, the whole day in UTC. Once the \
+                "Any job on {} that names this study may compute these until the end of {} (UTC). Once the \
                  study is approved, its jobs need no further approval; the policy's bounds hold for all of them.",
                 study.dataset, study.until
             ))
@@ -81,7 +81,7 @@ fn project_section(project: &str, charter: &Study) -> Section {
         .facts(facts)
         .paragraph(
             "Jobs, queries and studies of the project are refused here until you approve it, and again if you revoke \
-             your approval. Each of them still needs the approvals that it would need without a project.",
+             your approval. Each job, query or study still needs the approvals that it would need without a project.",
         )
         .paragraph("The central team chooses the project's members. Other researchers cannot see its results.")
 }

@@ -94,7 +94,7 @@ impl Rotary {
         Ok(Self { cos: rest(&self.cos)?, sin: rest(&self.sin)? })
     }
 
-    /// Applies the rotation to `[B, heads, T, width]`.
+    /// Applies the rotation to `[B, heads, T, width]`, for B sequences of T positions. `width` is that of one head.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.
@@ -111,7 +111,8 @@ impl Rotary {
 }
 
 impl Attention {
-    /// Adds `NAME.q_proj`, `k_proj`, `v_proj` and `o_proj`.
+    /// Creates the layer, and adds its projections to `parameters` as `{name}.q_proj`, `{name}.k_proj`, `{name}.v_proj`
+    /// and `{name}.o_proj`.
     ///
     /// # Errors
     /// A width that is not a multiple of the heads, duplicate parameter names, or a failure of

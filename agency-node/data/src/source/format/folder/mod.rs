@@ -19,7 +19,7 @@ use tributary_settings::nearest::nearest;
 /// Maximum file size in bytes.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
-/// Maximum folder depth.
+/// Maximum number of nested sub-folders. Deeper sub-folders are skipped without an error.
 const MAX_DEPTH: usize = 16;
 
 /// A table of the text or image files in a folder.

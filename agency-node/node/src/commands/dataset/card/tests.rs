@@ -136,7 +136,7 @@ fn hidden_column_with_a_readable_source_gives_a_warning() {
     }
 }
 
-/// A column that the card shows is readable even if its source is hidden.
+/// A column that the card shows is readable even if the mapping derives it from a hidden column.
 #[test]
 fn column_derived_from_a_hidden_one_gives_a_warning() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! The default noise multipliers of the statistics, evaluation and fairness rounds. A setting is "open" if the job file
-//! omits it.
+//! The default noise multipliers of the statistics, evaluation and fairness rounds (together, "measurements"). A
+//! setting is "open" if the job file omits it.
 //!
 //! A job with a target epsilon has a budget of mu^2 in Gaussian differential privacy, and each attempt of a round with
 //! noise multiplier z spends 1 / z^2 of it (Dong, Roth and Su 2022, "Gaussian differential privacy", corollary 3.3).
@@ -17,23 +17,24 @@ use crate::version::{has_holdout_split, has_target_epsilon};
 
 /// Share of the privacy budget for feature means and variances, which raises the training noise by 4 %. On three tables
 /// of 4,000 to 9,000 records, half this share lowered the AUC of networks by up to 0.006, because more variances fell
-/// below the noise floor.
+/// below the smallest variance that can be measured under the noise.
 const STATISTICS_SHARE: f64 = 0.08;
 
 /// Share of the budget for the two fairness attribution rounds (direction and attribution), which read training
 /// records.
 const ATTRIBUTION_SHARE: f64 = 0.08;
 
-/// Share of the budget for the evaluations, and separately for the fairness round, if their costs add to that of
-/// training.
+/// Share of the budget for all evaluations together, if their costs add to that of training. The fairness round then
+/// gets another share of this size.
 const COMPETING_SHARE: f64 = 0.1;
 
 /// Total share of the budget for all rounds that read held-out records. The remaining 5 % covers what the accountant
-/// adds for discrete noise and for samples of very large tables.
+/// adds for discrete noise and for rounds that read only a sample of a very large table.
 const HELD_OUT_SHARE: f64 = 0.95;
 
-/// Cap on the epsilon from which the budget is computed. At this value, measurements are nearly exact, and the
-/// accountant's deductions from delta, which grow with exp(epsilon), are still negligible.
+/// Cap on the epsilon from which the budget is computed. At this value, measurements are nearly exact, and the parts of
+/// delta that cover the noise sampler's error and the cryptographic advantage, which grow with exp(epsilon), are still
+/// negligible.
 const MAX_EPSILON: f64 = 10.0;
 
 /// Minimum epsilon for derived defaults. Below it no model can learn, so the fixed defaults are kept and planning
@@ -44,7 +45,7 @@ const MIN_EPSILON: f64 = 0.001;
 /// training.
 const MIN_STATISTICS_NOISE: f64 = 20.0;
 
-/// The noise multipliers of measurements that a job's file has left out.
+/// Which of the measurements' noise multipliers the job file omits.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct OpenNoise {
     /// Whether the statistics round's noise is open. False for trees, whose statistics round has its own default.
@@ -70,7 +71,8 @@ impl OpenNoise {
         }
     }
 
-    /// Whether a default depends on the rounds of training or on the agencies' software.
+    /// Whether the evaluation or fairness noise is open. Those defaults depend on the number of training rounds or on
+    /// the manifest version that the agencies' software supports.
     pub(super) fn is_pending(self) -> bool {
         self.evaluation || self.fairness
     }
@@ -110,7 +112,7 @@ impl OpenNoise {
         let has_attribution = job.fairness.as_ref().is_some_and(|section| section.attribution);
         if has_attribution {
             // `fairness.noise_multiplier` sets the noise of the fairness, direction and attribution rounds. The last
-            // two share their budget with training.
+            // two read training records, so their costs add to that of training.
             let releases = 2.0 * attempts / ATTRIBUTION_NOISE_FACTOR.powi(2);
             self.set_fairness(job, noise_for(releases, ATTRIBUTION_SHARE * budget, 3));
         }
@@ -125,8 +127,8 @@ impl OpenNoise {
     }
 
     /// Returns the budget of each kind of round on held-out records whose noise is open: an equal part of the budget
-    /// that remains after the other rounds on those records. Training does not read them. The result is not positive if
-    /// nothing remains.
+    /// that remains after the other rounds on those records. Training does not read held-out records, so its cost is
+    /// not subtracted. The result is not positive if nothing remains.
     fn held_out_budget(self, job: &JobSpec, budget: f64) -> f64 {
         let attempts = f64::from(job.secure_aggregation.max_attempts);
         let mut spent = 0.0;
