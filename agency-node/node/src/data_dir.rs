@@ -122,8 +122,8 @@ impl DataDir {
         crate::renewal::load(&self.0, config.tls.as_ref())
     }
 
-    /// Stores the credentials from the aggregator. If the agency uses its own certificate, only the CA certificates are
-    /// stored.
+    /// Stores the credentials that the aggregator issued. If the agency uses its own certificate, only the CA
+    /// certificates are stored.
     ///
     /// # Errors
     /// Fails if a file cannot be written.
@@ -155,7 +155,7 @@ impl DataDir {
         );
         let storage = self.storage_unchecked().await?;
         if let Err(error) = storage.check_ledger_head().await {
-            // Close the database, so that none of its SQLite WAL files remain if the operator replaces it.
+            // Close the database, so that no stale SQLite WAL file remains when the operator replaces `node.db`.
             storage.close().await;
             return Err(error.into());
         }

@@ -15,7 +15,8 @@ use crate::record::JobLog;
 pub struct Charges(BTreeMap<Operation, u32>);
 
 impl Charges {
-    /// Counts the attempts in a job log. An attempt that a crash left without an entry shows as a gap in the numbering.
+    /// Counts the attempts in a job log. An attempt that a crash left without an entry is counted too, because it shows
+    /// as a gap in the attempt numbers.
     pub fn from_log(log: &JobLog, plan: &Plan) -> Self {
         let mut charges = Self::default();
         for (round, attempts) in (0..).zip(charged_attempts(log, plan)) {
@@ -77,8 +78,8 @@ pub fn epsilon_by_round(log: &JobLog, plan: &Plan) -> Result<Vec<f64>, DpError> 
     )
 }
 
-/// Estimates epsilon after each round of a job that has not started, assuming no retries. It is approximate because it
-/// uses the whole delta.
+/// Estimates epsilon after each round of a job that has not started, assuming no retries. The result is approximate
+/// because it is evaluated at the job's `delta` instead of the smaller `delta_terms.remaining`.
 ///
 /// # Errors
 /// Fails if privacy accounting fails.

@@ -6,12 +6,14 @@ use crate::error::DpError;
 use crate::mechanism::discrete_sum_tau;
 
 impl JobPrivacy {
-    /// Epsilon of the whole job against an adversary by privacy-loss distributions: an ESTIMATE, a
-    /// few per cent below [`JobPrivacy::guarantee`], and no substitute for it.
+    /// Epsilon of the whole job against `adversary`, computed from privacy-loss distributions: an ESTIMATE, a few per
+    /// cent below [`JobPrivacy::guarantee`], and no substitute for it.
     ///
-    /// It uses the delta that remains after the guarantee's deductions. Shares of discrete noise are accounted as one
-    /// continuous Gaussian plus `2 tau d` per release, the most that the ratio of the two distributions can add to a
-    /// loss. Here `d` is the dimension, and `tau` comes from `discrete_sum_tau`.
+    /// The estimate is evaluated at the guarantee's `delta_terms.remaining`: the job's delta minus the terms for
+    /// rounding, sampler error, masking failure and cryptography. The sum of the honest agencies' discrete noise shares
+    /// is treated as one continuous Gaussian. To cover the difference, epsilon is raised by `2 tau d` per release, the
+    /// most that the ratio of the two distributions can add to the privacy loss. Here `d` is the dimension, and `tau`
+    /// comes from `discrete_sum_tau`.
     ///
     /// # Errors
     /// As [`JobPrivacy::guarantee`], or if the noise is too small for an estimate.

@@ -1,5 +1,5 @@
-//! Nodes that cheat during epoch setup. The aggregator identifies and rejects them, and the other nodes continue. An
-//! unprovable dispute excludes both nodes.
+//! Nodes that cheat during epoch setup. The aggregator identifies and rejects them, and the other nodes continue. If
+//! two nodes disagree about a key confirmation and the aggregator cannot tell which one lies, both are excluded.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 

@@ -163,7 +163,7 @@ fn epoch_neither_awaits_nor_accepts_an_uninvited_node() {
 }
 
 /// The aggregator awaits all uploads, but only nodes that have been asked to upload (that have a *turn*) count as
-/// blocking the phase. It reports how many chunks it has received from each of them.
+/// blocking the phase. The aggregator reports how many chunks it has received from each node that has a turn.
 #[test]
 fn only_nodes_with_an_upload_turn_block_the_phase() {
     let mut cluster = common::attack::six_node_cluster();

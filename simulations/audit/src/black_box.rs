@@ -88,7 +88,8 @@ impl SortedWorlds {
         events
     }
 
-    /// Returns the lower bound on epsilon from one event, with each probability bounded at level `alpha`.
+    /// Returns the lower bound on epsilon from one event, where `alpha` is the error probability of each of the two
+    /// Clopper-Pearson bounds.
     fn bound(&self, event: Event, delta: f64, alpha: f64) -> f64 {
         let count = |values: &[f64]| {
             let below = values.partition_point(|v| *v <= event.threshold);

@@ -1,7 +1,7 @@
 //! Runs the tutorial's commands: a federation of five agencies, from set-up to the withdrawal of a dataset.
 //!
-//! All plain `sh` fences form one script. Fences with an additional tag build the programs and are skipped, because
-//! this test run's programs are used.
+//! All plain `sh` fences form one script. Fences with an additional tag build the programs and are skipped, because the
+//! script uses the programs that were already built for this test run.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

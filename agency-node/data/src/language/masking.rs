@@ -54,8 +54,9 @@ pub struct MaskedWindow {
     pub targets: Vec<(usize, u32)>,
 }
 
-/// Masks the fraction `share` of a row's tokens. The row holds a window followed by the mask token's ID. Returns `None`
-/// unless the window consists of vocabulary tokens followed by padding.
+/// Selects the fraction `share` of a row's maskable tokens for prediction, and masks them by the 80/10/10 rule. Padding
+/// and input-only tokens, which the row stores as negative values, are not maskable. The row holds a window followed by
+/// the mask token's ID. Returns `None` unless the window consists of vocabulary tokens followed by padding.
 pub fn mask(row: &[f32], vocabulary: usize, share: f64, salt: &Salt) -> Option<MaskedWindow> {
     let (last, window) = row.split_last()?;
     let (mask, _) = read_token(*last, vocabulary).filter(|(_, maskable)| *maskable)?;

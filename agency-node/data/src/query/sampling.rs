@@ -1,11 +1,12 @@
 //! Contribution bounding: samples a limited number of rows per person in a single pass.
 //!
 //! Each row gets a rank in each table of sums (a set of aggregates that share a filter), and a person's matching rows
-//! with the lowest ranks are kept. The rank is derived from a key that is sampled for each scan, the person's
-//! identifier, and the row's ordinal among that person's rows. When distinct persons are counted, the row's result cell
-//! replaces the ordinal, so that all rows in one cell count as one. Without knowledge of the key, ranks are independent
-//! of each other and of the rows' content. Every subset of rows (or cells) of the allowed size is therefore equally
-//! likely, regardless of position in the dataset.
+//! with the lowest ranks are kept. The rank is derived from a random key that is drawn anew for each scan of the
+//! dataset, the person's identifier, and the row's ordinal among that person's rows. When distinct persons are counted,
+//! the row's result cell (the place in the table of sums to which the row is added) replaces the ordinal, so that all
+//! rows in one cell count as one. Without knowledge of the key, ranks are independent of each other and of the rows'
+//! content. Every subset of rows (or cells) of the allowed size is therefore equally likely, regardless of position in
+//! the dataset.
 //!
 //! **Adding a person does not affect any other person.** Neither the key nor a rank depends on other persons' rows,
 //! their number, or a row's position in the dataset. So for every key, not only on average, the sums with and without a

@@ -69,7 +69,8 @@ impl ColumnFormat {
             let date = date(&number.to_string());
             return date.iter().for_each(|date| row.set_text(at, date.as_bytes()));
         }
-        // A numeric value from the file format itself takes precedence.
+        // If the file's reader has already attached a number to a text cell, that number takes precedence over the
+        // column format.
         let (Cell::Text(text), None) = (row.cell(at), row.number_override(at)) else { return };
         let Ok(text) = std::str::from_utf8(text) else { return };
         // A cell that the format does not affect stays untouched, so that it is read exactly as without a format.

@@ -78,7 +78,7 @@ pub(super) fn find_review_reason(
         training: _,
         // Bounded by the policy's privacy modes and limits, and by the privacy budget.
         privacy: _,
-        // The study or the policy must allow these operations explicitly.
+        // The study or the policy must allow evaluation and fairness checks explicitly.
         evaluation: _,
         fairness: _,
         // Queries must be allowed explicitly too. An analysis without noise, or with a term for each agency, needs
@@ -92,7 +92,7 @@ pub(super) fn find_review_reason(
         // Studies and projects have their own approvals.
         study: _,
         project: _,
-        // This field is not part of a signed manifest.
+        // `open` marks the settings that the job's author left unset. It is not part of a signed manifest.
         open: _,
     } = spec;
     let (mut names_agencies, mut has_agency_text) =

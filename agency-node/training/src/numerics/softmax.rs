@@ -18,8 +18,8 @@ pub fn softmax(row: &mut [f32]) {
     }
 }
 
-/// Replaces a row of logits with the gradient of the record's cross-entropy with respect to them: probabilities
-/// minus 1 at the class. All NaN if the label is not the index of a class.
+/// Replaces a row of logits with the gradient of the record's cross-entropy with respect to the logits:
+/// `softmax(row) - one_hot(label)`. All NaN if the label is not the index of a class.
 pub fn gradient(row: &mut [f32], label: f32) {
     softmax(row);
     match class(label, row.len()) {

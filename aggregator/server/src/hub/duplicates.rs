@@ -1,9 +1,10 @@
 //! Detects two running copies of one agency's data directory, as when a node is migrated and the old one left running.
 //!
-//! Each node process reports its start time and budget ledger head. While one is connected, a copy is refused, with the
-//! reason, if its ledger is behind the last head known to the aggregator, or if it started earlier. A copy with a
-//! longer ledger must first compare it with the known head, because it may be an old copy that spent budget
-//! independently. Nothing is persisted: after a restart, duplicates are detected again.
+//! Each node process reports its start time and budget ledger head. While one process is connected, a second one (the
+//! copy) is refused, and told why, if the copy's ledger is behind the last head known to the aggregator, or if the copy
+//! started before the connected process. A copy with a longer ledger must first check that its ledger contains the
+//! known head, because an old copy may have spent budget independently. Nothing is persisted: after the aggregator
+//! restarts, duplicates are detected again.
 
 use std::collections::HashMap;
 
@@ -131,7 +132,7 @@ mod tests {
         // The newer process still takes precedence after it reconnects.
         assert!(admit(2, false).is_ok() && admit(3, true).is_ok());
         assert!(admit(2, true).is_err());
-        // Older nodes send no process identifier.
+        // Nodes with older software send no process identifier.
         assert!(duplicates.admit_process("nih", None, "?", true).is_ok());
     }
 }

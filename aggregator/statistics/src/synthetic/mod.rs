@@ -27,8 +27,8 @@ use self::report::{WrittenFile, WrittenOutput};
 use self::rows::{MAX_ROWS, RowWriter};
 use crate::{ColumnInfo, ColumnKind, Forecast, Outcome, Report, Request, Schema};
 
-/// Maximum number of distinct numbers in a local column that are counted individually. A column with more is counted in
-/// bins, which reduces the relative noise.
+/// Maximum number of distinct numbers in a column that are counted individually, if the column's values were read from
+/// local files rather than from dataset cards. A column with more is counted in bins, which reduces the relative noise.
 const MAX_LOCAL_LIST: usize = 100;
 
 /// The options of `synthesize`. Only `--columns` and `--target` affect what is measured.

@@ -62,7 +62,8 @@ pub enum CodeAnswer {
 }
 
 impl Store {
-    /// Stores a command's code until `expires_at`, and deletes expired codes. Returns `false` if the code is taken.
+    /// Stores a command's code until `expires_at`, and deletes expired codes. Returns `false` if another command
+    /// already has this code.
     pub async fn put_code(
         &self,
         secret_hash: &[u8; 32],

@@ -1,4 +1,4 @@
-//! Connection pools and locking for both databases.
+//! Connection pools and locking for SQLite and PostgreSQL.
 //!
 //! SQLite has one writer at a time. On PostgreSQL a *write lock* gives the same guarantee across processes:
 //! [`Pool::begin`] takes it, as does every statement outside a transaction other than `SELECT`. Read-then-write
@@ -38,8 +38,8 @@ impl Pool {
     }
 
     /// Begins a write transaction that uses only row locks on PostgreSQL. It must start with an `UPDATE` of the row
-    /// that guards its changes, such as the job's row for a step. That row stays locked until the transaction ends,
-    /// which takes many seconds for a large model.
+    /// that guards its changes, such as a job's row when the transaction stores that job's progress. That row stays
+    /// locked until the transaction ends, which takes many seconds for a large model.
     pub(crate) fn begin_with_row_locks(&self) -> DbFuture<'_, Transaction> {
         self.begin_as(TransactionMode::RowLocks)
     }

@@ -2,8 +2,8 @@
 //! groups), and attribution of a gap to agencies.
 //!
 //! After the last evaluation, one round counts held-out records by group, label and prediction. If the model does not
-//! pass, two more rounds can estimate how the gap would change without each agency's records. All three use the
-//! parameters that would be released. Every party computes the verdict, the influence direction (`H^-1 g`, see
+//! pass the gate, two more rounds can estimate how the gap would change without each agency's records. All three rounds
+//! use the parameters that would be released. Every party computes the verdict, the influence direction (`H^-1 g`, see
 //! `direction`) and each agency's estimated effect on the gap from the certified sums in its own state. This module
 //! accesses neither records nor trainers.
 

@@ -8,7 +8,7 @@ use crate::spec::{MAX_RECORDS_PER_PERSON, Mistakes, SpecError, check_line, requi
 /// Maximum length of a query's vector of sums.
 pub const MAX_CELLS: usize = 1 << 18;
 
-/// Maximum number of tables of sums.
+/// Maximum number of tables of sums. Such a table (a `Tally`) is a set of aggregates that share a filter.
 pub const MAX_TABLES: usize = 16;
 
 /// Maximum number of grouping keys.
@@ -32,7 +32,7 @@ const MAX_CONDITIONS: usize = 1000;
 /// Maximum number of sums that one row contributes to. Agencies compute each for every row.
 const MAX_MEASURES: usize = 1000;
 
-/// Maximum total number of nodes in all formulas.
+/// Maximum total number of expression-tree nodes in all formulas. The error message calls them steps.
 const MAX_FORMULA_NODES: usize = 10_000;
 
 /// Maximum length of a name or value, in bytes.
@@ -131,7 +131,7 @@ impl QuerySpec {
         for output in &answer.columns {
             let name = &output.name;
             errors.check(check_line("answer.columns", name, MAX_TEXT_BYTES));
-            // In file output, interval ends are separate columns, whose names must be unique too.
+            // In file output, the ends of a confidence interval are separate columns, whose names must be unique too.
             let interval_names = [format!("{name}_low"), format!("{name}_high")];
             let [low, high] = interval_names.map(|name| names.insert(name));
             if !(names.insert(name.clone()) && low && high) {

@@ -7,7 +7,8 @@ use super::{DataSpec, FeatureSpec, JobSpec, ModelSpec};
 use crate::family::Graph;
 use crate::family::graph::Target;
 
-/// A feature, or a part of a block, that a model either reads or predicts.
+/// A feature, or a part of a block (a feature that spans numbered columns, such as `s0` to `s7`), that a model either
+/// reads or predicts.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FeatureUse<'a> {
     /// The feature.
@@ -19,7 +20,7 @@ pub struct FeatureUse<'a> {
 }
 
 impl FeatureUse<'_> {
-    /// Returns the column's name, or the first and last names of a block.
+    /// Returns the column's name, or for a part of a block the names of its first and last columns, as in `s0 to s5`.
     #[must_use]
     pub fn name(&self) -> String {
         let (name, Range { start, end }) = (self.feature.name(), &self.numbers);
@@ -33,15 +34,17 @@ impl FeatureUse<'_> {
 }
 
 impl JobSpec {
-    /// Whether the sums can reveal a single record's numeric targets, because there is no noise. If only one record has
-    /// a feature, that feature's gradient is the record's own, in any network.
+    /// Whether the sums can reveal a single record's numeric targets, because there is no noise. If a feature is
+    /// nonzero in only one record, the summed gradient of that feature's weights comes from that record alone, in any
+    /// network.
     #[must_use]
     pub fn may_reveal_targets(&self) -> bool {
         self.data.has_numeric_predictions() && !self.privacy.mode.is_private()
     }
 
-    /// Whether the sums can reveal a single record's label, because there is no noise. Any feature can be defined so
-    /// that only one record has it, and its gradient's sign then gives that record's label.
+    /// Whether the sums can reveal a single record's label, because there is no noise. Any feature can be defined to be
+    /// nonzero in only one record, and the sign of the gradient of that feature's weights then gives that record's
+    /// label.
     #[must_use]
     pub fn may_reveal_labels(&self) -> bool {
         self.query.is_none() && !self.privacy.mode.is_private()
@@ -53,8 +56,9 @@ impl JobSpec {
         self.data.used_by(&self.model)
     }
 
-    /// Returns, for each feature, whether any of its values is a target: those after a regression's inputs, or all for
-    /// an autoencoder.
+    /// Returns, for each feature, whether any of its values is a target. With `Target::Features`, the network reads the
+    /// first `input_len` encoded values and the remaining values are targets. With `Target::Inputs` (an autoencoder),
+    /// all values are targets.
     #[must_use]
     pub fn target_feature_mask(&self) -> Vec<bool> {
         let network = self.model.family().custom_network();

@@ -198,8 +198,8 @@ fn enclosing_objects(
 }
 
 /// Returns the `Booster.attributes` of a time-to-event model, whose wording is part of the exported file. They state
-/// that a prediction is the cumulative hazard at the last interval's end point, and list the fraction of it that is
-/// reached at each end point.
+/// that a prediction is the cumulative hazard at the last interval's end point, and list the fraction of that hazard
+/// that is reached at the end point of each interval.
 fn attributes(forest: &Forest<'_>, data: &DataSpec) -> Value {
     let (total_hazard, mut sum) = (forest.baseline().iter().sum::<f32>(), 0.0);
     let shares = forest.baseline().iter().zip(forest.intervals()).map(|(rate, end)| {

@@ -46,6 +46,7 @@ impl Relays {
 /// The sum of the survivors' masked vectors, with the data needed to unmask it.
 pub(super) struct MaskedSum {
     pub(super) relays: Arc<Relays>,
+    /// The nodes whose vectors were ready for upload (P2 in `PROTOCOL.md`).
     pub(super) granted: NodeSet,
     pub(super) survivors: NodeSet,
     pub(super) sum: Accumulator,

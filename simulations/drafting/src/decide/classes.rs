@@ -1,4 +1,5 @@
-//! Chooses the classes of a target, and for two classes the positive one or the event.
+//! Chooses the classes of a target, and which of two classes is the positive one (for a time-to-event target: which
+//! class marks the event).
 
 use std::collections::HashMap;
 
@@ -39,7 +40,7 @@ pub(crate) fn target(
     let too_many = || {
         format!(
             "column {name:?} has more than {max} different values. A model learns up to {MAX_CLASSES} classes with --kind \
-             classes, and numbers with --kind number. To tune a language model on texts, name one with --base"
+             classes, and numbers with --kind number. To tune a language model on texts, name the model with --base"
         )
     };
     let common = values.iter().filter(|value| request.threshold.admits(value));
@@ -146,7 +147,7 @@ fn drop_rare_classes<'a>(
     );
     if common.len() < 2 && !request.keeps_classes && request.epsilon.is_some() {
         return Err(format!(
-            "{rare_description}, and without them fewer than two classes remain. The model would reveal these class \
+            "{rare_description}, and fewer than two other classes exist. The model would reveal these rare class \
              names, which differential privacy does not protect. Use --keep {name:?} to learn them anyway"
         ));
     }

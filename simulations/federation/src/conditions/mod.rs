@@ -1,7 +1,7 @@
 //! The conditions that a scenario imposes on its agencies: faults, participation, attacks and defences.
 //!
 //! The code that runs the simulated rounds queries this module for each agency, and all answers are derived from a
-//! seed. It is independent of tables and of the protocol's rounds.
+//! seed. This module depends neither on the data tables nor on the code that runs the rounds.
 
 pub mod attacks;
 pub mod canaries;
@@ -87,8 +87,8 @@ impl Conditions {
         is_attacked
     }
 
-    /// Returns an agency's group in a training round, or 0 if the defence uses no groups. Groups have equal sizes and
-    /// are redrawn in each round.
+    /// Returns an agency's group in a training round, or 0 if the defence uses no groups. The groups differ in size by
+    /// at most one, and are redrawn in each round.
     #[must_use]
     pub fn group(&self, cohort: &[usize], agency: usize, round: u32, seed: u64) -> usize {
         let groups = self.groups();
@@ -145,8 +145,8 @@ impl Conditions {
         Ok(())
     }
 
-    /// Chooses the job's unset hyperparameters, rescales the rates as [`Self::apply_to_job`] does, and returns a
-    /// description of the choices. `declared` lists the agencies' declared record counts.
+    /// Chooses the job's unset hyperparameters, rescales a newly chosen learning rate as [`Self::apply_to_job`] does,
+    /// and returns a description of the choices. `declared` lists the agencies' declared record counts.
     pub fn choose_hyperparameters(&self, job: &mut JobSpec, declared: &[u64]) -> Option<String> {
         let has_rate = !job.open.learning_rate();
         let chosen = job.resolve_defaults(declared);

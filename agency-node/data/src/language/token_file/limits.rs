@@ -1,5 +1,5 @@
 //! Limits on tokenizer files. A tokenizer is a small program that a researcher chooses and that runs on agencies' raw
-//! texts, so a node's time and memory use under it must not reveal the content of a cell.
+//! texts, so the time and memory that a node needs to run the tokenizer must not reveal the content of a cell.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
@@ -10,8 +10,8 @@ const MAX_GROWTH: f64 = 16.0;
 /// Validates the content of a tokenizer file.
 ///
 /// # Errors
-/// If the file is invalid, uses BPE dropout, or can lengthen a text excessively. No public tokenizer needs either
-/// behaviour.
+/// If the file is invalid, uses BPE dropout, or can lengthen a text by a factor above `MAX_GROWTH`. No public tokenizer
+/// needs dropout or such lengthening.
 pub(super) fn check(file: &[u8]) -> Result<(), String> {
     let file: Value =
         serde_json::from_slice(file).map_err(|error| format!("is not a tokenizer: {error}"))?;
@@ -33,7 +33,8 @@ pub(super) fn check(file: &[u8]) -> Result<(), String> {
 /// The length in bytes of the longest expansion of a single character under Unicode normalisation (that of U+FDFA).
 const MAX_UNICODE_REPLACEMENT_BYTES: f64 = 33.0;
 
-/// Returns the maximum factor by which a tokenizer component, including nested ones, can lengthen a text.
+/// Returns the maximum factor by which a tokenizer component, including nested ones, can lengthen a text. For a
+/// SentencePiece table (`Precompiled`), the factor is relative to the longest expansion under Unicode normalisation.
 fn growth(part: &Value) -> f64 {
     let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or_default().to_owned();
     let component_growth = match part.get("type").and_then(Value::as_str) {

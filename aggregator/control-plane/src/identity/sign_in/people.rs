@@ -1,10 +1,10 @@
-//! Maps the OpenID Connect provider's claims to a member, with a role from groups or individual assignment and a
-//! permanent name.
+//! Maps the OpenID Connect provider's claims to a member, which consists of a permanent name and a role. The role is
+//! granted either to one of the user's groups or to the user individually.
 //!
-//! A user is identified by issuer and subject. The member name is the display name at first sign-in plus digits derived
-//! from those two, so users cannot choose the whole name. It stays the same if the display name changes. Operators
-//! cannot issue an enrolment token or sign-in link for such a member, so all of the member's access originates at the
-//! provider.
+//! A user is identified by issuer and subject. The member name is the display name at first sign-in plus hex digits of
+//! a hash of the issuer and subject, so users cannot choose the whole name. The member name stays the same if the
+//! display name changes. Operators cannot issue an enrolment token or sign-in link for such a member, so all of the
+//! member's access originates at the provider.
 
 use tributary_daemon::sign_in::subject_key;
 use tributary_store::Store;
@@ -51,8 +51,8 @@ pub async fn sign_in_user(
     service: &Actor,
 ) -> Result<SignedInUser, Refusal> {
     let groups = claims.groups.as_deref().unwrap_or_default();
-    // If the user has too many groups for the provider to list, membership is unknown: the sign-in is refused, but the
-    // user's jobs and studies continue.
+    // If the user has too many groups for the provider to list, the user's groups are unknown: the sign-in is refused,
+    // but the user's jobs and studies continue.
     let groups_are_unknown = has_unlisted_groups(settings, claims);
     let roles = if groups_are_unknown {
         Vec::new()
@@ -61,8 +61,8 @@ pub async fn sign_in_user(
     };
     let group_roles: Vec<&str> =
         settings.roles_of_groups(groups).iter().map(|role| role.as_str()).collect();
-    // A failed request to the provider's UserInfo endpoint also leaves membership unknown. Only the roles that the ID
-    // token confirms keep their credentials.
+    // A failed request to the provider's UserInfo endpoint can also leave the user's groups unknown. Only the roles
+    // that the ID token confirms keep their credentials.
     let failure = claims.user_info_failure.as_ref();
     let groups_failure = failure.filter(|failure| claims.groups.as_ref().err() == Some(*failure));
     let chosen_role = match groups_failure {
@@ -143,8 +143,8 @@ pub async fn check_not_provider_account(
         return Ok(());
     }
     Err(OperationError::Refused(format!(
-        "{member} uses single sign-on, and cannot get a token or link: choose another name. After a revocation \
-         `aggregator role admit` lets them sign in again"
+        "{member} uses single sign-on, and cannot get a token or link. For a different person, choose another name. \
+         If this user was revoked, `aggregator role admit` lets them sign in again"
     )))
 }
 

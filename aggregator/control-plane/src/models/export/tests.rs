@@ -145,7 +145,8 @@ async fn evidence_includes_the_predecessors_state() {
         ("state.bin", state.bytes),
     ];
     assert_eq!(files_in(&out.join("start")), expected.map(|(name, file)| (name.to_owned(), file)));
-    // Exporting a job without source statements removes those of a previous export.
+    // Exporting a job without source statements removes the source statements that a previous export left in the
+    // folder.
     as_remote_download(evidence(&store, &old).await.unwrap()).save_evidence(&out).await.unwrap();
     assert!(!out.join(SOURCES).exists());
 }

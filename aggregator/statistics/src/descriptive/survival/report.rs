@@ -37,8 +37,8 @@ struct Estimates<'a> {
     survival: &'a Survival,
     curves: Vec<Curve>,
     log_rank_test: Option<LogRank>,
-    /// Whether curves are step functions: there is no noise, and the observed times lie on the grid or the grid is very
-    /// fine.
+    /// Whether curves are step functions. This requires that there is no noise. In addition, either every censoring
+    /// time is the end point of an interval, or there are more than `MAX_NOISY_INTERVALS` intervals.
     is_step: bool,
     labelled_times: Vec<f64>,
 }
@@ -66,7 +66,7 @@ pub(crate) fn report(survival: &Survival, outcome: &Outcome) -> Result<Report> {
         .paragraph(if context.is_exact {
             ""
         } else {
-            "Counts include noise. A curve ends where too few records are at risk for the noise."
+            "Counts include noise. A curve ends where the number at risk is too small relative to the noise."
         });
     let curves = estimates.curves.iter().map(|curve| {
         json!({

@@ -91,7 +91,7 @@ impl Family for Decoder {
             || width.is_multiple_of(heads) && (width / heads).is_multiple_of(2);
         if errors.is_empty() && !has_even_head_width() {
             let problem = format!(
-                "a width of {width} over {heads} heads: each head needs the same, even width"
+                "model.width ({width}) divided by the number of heads ({heads}) must be an even whole number"
             );
             errors.report("model.heads", problem);
         }
@@ -123,8 +123,8 @@ impl Family for Decoder {
     /// Tensors are in forward order, named as in Hugging Face's Llama and StableLM. The output projection is tied to
     /// the embedding.
     ///
-    /// Projections into the residual stream are initialised smaller by `sqrt(2 layers)`, so that the stream's scale
-    /// stays constant with depth (Radford et al. 2019, section 2.3).
+    /// Projections into the residual stream are initialised smaller by a factor of `sqrt(2 * layers)`, so that the
+    /// stream's scale stays constant with depth (Radford et al. 2019, section 2.3).
     fn layout(&self, _: usize, vocabulary_size: usize) -> ParameterLayout {
         let (width, hidden, norm) = (self.width as usize, self.hidden as usize, self.norm);
         let mut layout = ParameterLayout::empty();

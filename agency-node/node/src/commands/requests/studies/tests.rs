@@ -185,8 +185,8 @@ async fn closed_study_cannot_be_approved() {
     assert_eq!(study.state(&after).state, "over");
 }
 
-/// The daemon may be stopped while one steward refuses the study and another approves it again. The daemon then never
-/// sees the study's revocation, so the command itself must end the jobs.
+/// The daemon may be stopped while one steward revokes the study's approval and another approves the study again. The
+/// daemon then never sees the study's revocation, so the command itself must end the jobs.
 #[tokio::test]
 async fn revoking_a_study_ends_its_jobs_permanently() {
     let (hash, _) = canonical(&study("Delays by hour of day"));

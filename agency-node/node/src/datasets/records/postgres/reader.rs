@@ -21,7 +21,7 @@ const MAX_BATCH_CELLS: usize = 1 << 18;
 
 /// Sets a savepoint, and disables sorting and JIT compilation. For a `GROUP BY` on buckets of a numeric column, the
 /// planner estimates one group per distinct value instead of per bucket, and would therefore sort all rows.
-/// JIT-compiling a thousand sums takes longer than computing them, and no timeout interrupts it.
+/// JIT-compiling a thousand sums takes longer than computing them, and no timeout interrupts the compilation.
 const PLANNER_SETTINGS: &str = "SAVEPOINT asked; SET LOCAL enable_sort = off; SET LOCAL jit = off";
 
 type Columns = SyncSender<Result<Vec<(String, Type)>, String>>;
@@ -40,7 +40,8 @@ pub(super) enum RowRequest {
 /// A failure to read rows.
 pub(super) struct Failure {
     pub(super) text: String,
-    /// Whether the statement failed or timed out, without being cancelled and with the connection intact.
+    /// True if the connection is still usable and the statement either failed by itself or timed out. False if someone
+    /// cancelled the statement.
     pub(super) is_recoverable: bool,
 }
 
@@ -129,8 +130,9 @@ impl Reader<'_> {
         })
     }
 
-    /// Runs commands and forwards their rows, with the given columns or all. Returns whether there were rows and the
-    /// receiver still exists. `count` is the running total of rows, by which they are numbered.
+    /// Runs SQL commands and forwards their rows, with the columns at `column_indices`, or with all columns if that is
+    /// `None`. Returns whether there were rows and the receiver still exists. `count` is the running total of rows, by
+    /// which they are numbered.
     async fn send(
         &mut self,
         commands: String,
