@@ -1,5 +1,6 @@
-//! Sets the rpath to libtorch, so that this crate's tests run without `LD_LIBRARY_PATH`. `TRIBUTARY_NO_RPATH` disables
-//! this for packages, where the parent process locates libtorch on the target machine.
+//! Sets the rpath to libtorch, so that this crate's tests run without `LD_LIBRARY_PATH`. `TRIBUTARY_NO_RPATH` omits the
+//! rpath in builds for distribution: on the target machine, the process that starts this crate's program locates
+//! libtorch.
 
 use std::env;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Checks a file against its type's schema for unknown fields and variants, missing fields and wrong types.
 //!
-//! It runs only after deserialization has failed, so it need not detect every error. Typos are corrected along the way,
-//! so that they do not hide later errors.
+//! It runs only after deserialization has failed, so it need not detect every error. Each typo is reported and then
+//! corrected in the parsed table (not in the file), so that it does not hide later errors.
 
 use serde_json::{Map, Value};
 
@@ -9,8 +9,8 @@ use super::Mistake;
 use crate::nearest::nearest;
 use crate::reference::{TaggedVariant, choices, json_type, resolve, tagged_variants};
 
-/// The accepted (alias, canonical name) pairs. Schemas do not list aliases, which are alternative spellings, and names
-/// from earlier releases.
+/// The accepted (alias, canonical name) pairs. An alias is an alternative spelling or a name from an earlier release.
+/// Schemas do not list aliases.
 const ALIASES: [(&str, &str); 5] = [
     ("answer", "column"),
     ("defense", "defence"),
@@ -195,7 +195,8 @@ impl<'a> SchemaChecker<'a> {
         }
     }
 
-    /// Reports unknown fields, and renames each to the closest unused field or removes it.
+    /// Reports unknown fields, and renames each to the most similar valid field that `table` does not set. An unknown
+    /// field without such a match is removed.
     fn check_field_names(
         &mut self,
         path: &str,

@@ -1,14 +1,15 @@
 //! Lower bounds on epsilon from one run with many canaries.
 //!
-//! Each of m canaries is included by a fair coin flip. An adversary sees the result and guesses the membership of any
-//! `guesses` canaries, `correct` of them rightly. A private mechanism bounds the success of every such adversary. This
-//! module uses only these three counts.
+//! Each of m canaries (test records) is included in the mechanism's input with probability 1/2. An adversary sees the
+//! result and guesses the membership of as many canaries as it chooses. `guesses` is the number of guesses, and
+//! `correct` the number of right ones. A private mechanism bounds the success of every such adversary. This module uses
+//! only m, `guesses` and `correct`.
 
 use statrs::distribution::{Binomial, Discrete, DiscreteCDF};
 
 use super::statistics::{gaussian_epsilon, normal_cdf, normal_quantile};
 
-/// Upper limit of the search for epsilon.
+/// Upper limit of the searches for epsilon and for the Gaussian parameter `mu`.
 const MAX_EPSILON: f64 = 30.0;
 
 /// Number of bisection steps.

@@ -1,8 +1,8 @@
 //! Downloads one pinned file with `pip download`, and shows a progress bar.
 //!
-//! pip receives the digest too (`--require-hashes`), so it rejects a wrong file before it runs any code from it. This
-//! matters for a source archive, whose `setup.py` pip runs to read the metadata. This module then checks the digest
-//! again.
+//! pip is given the pinned SHA-256 digest (`--require-hashes`), so it rejects a wrong file before running any code from
+//! that file. This matters for a source archive, whose `setup.py` pip runs to read the metadata. This module then
+//! checks the digest again.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,6 @@
-//! Runs the agency guide's commands for backups, lost state and migration. A backup is restored with an outdated export
-//! of the privacy budget ledger, the newest state is then recovered, and no budget charge is lost.
+//! Runs the agency guide's commands for backups, lost state and moving to another machine. A backup is restored with an
+//! outdated export of the privacy budget ledger, the node's newest database is then recovered, and no budget charge is
+//! lost.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -107,7 +108,7 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
     };
     isle(&mut federation, &|isle| isle.run_fence(&back_up));
 
-    // The backup's ledger export predates this job, so the procedure has to find the newest state.
+    // The backup's ledger export predates this job, so the procedure has to find the node's newest database.
     let later_charges = run_job_and_list_charges(&mut federation);
     assert!(later_charges.len() > charges_at_backup.len());
     isle(&mut federation, &|isle| {

@@ -52,8 +52,8 @@ pub fn prepare() -> Option<BrowserDriver> {
 }
 
 impl BrowserDriver {
-    /// Runs a script, named by its path below `tests/python`. The script receives `description`, the test's programs
-    /// and paths, as a JSON file.
+    /// Runs a script, named by its path below `tests/python`. `description` lists the test's programs and paths, and is
+    /// passed to the script as a JSON file.
     ///
     /// # Errors
     /// The script's output, if a step fails or a page has a fault.

@@ -3,7 +3,8 @@
 //!
 //! Agencies have different conventions, while a job is the same for all. The data's owner writes the mapping, and it
 //! never leaves the agency. A mapping transforms each row independently, so adding or removing a record affects no
-//! other and sensitivity bounds still hold. This module uses only a job's column names, and does no file access.
+//! other and sensitivity bounds still hold. This module knows nothing about a job except its column names, and does no
+//! file access.
 
 mod declared;
 mod expression;
@@ -49,8 +50,8 @@ pub struct Mapping {
     folder_columns: Option<Vec<String>>,
     infer_formats: Option<bool>,
     detected: DetectedFormat,
-    /// The encoding that was detected at registration (`found.encoding`). `encoding` is the one declared under
-    /// `[file]`.
+    /// The encoding that was detected at registration (`found.encoding`). The field `encoding` below holds the encoding
+    /// that the data's owner declared (`file.encoding`).
     stored_encoding: Option<&'static Encoding>,
     types: ColumnTypes,
     encoding: Option<&'static Encoding>,
@@ -165,8 +166,8 @@ impl Mapping {
             part: self.part.clone().or(Part { sheet, member, ..Part::default() }),
             csv: CsvDialect {
                 delimiter: self.delimiter,
-                // Defaults for older registrations: the first non-empty line is the header, and quoted cells may span
-                // any number of lines.
+                // Defaults for datasets that were registered before these settings were stored: the first non-empty
+                // line is the header, and quoted cells may span any number of lines.
                 lines_above: Some(self.detected.lines_above.unwrap_or(0)),
                 header_lines: self.detected.header_lines,
                 multiline: Some(self.detected.multiline.unwrap_or(true)),

@@ -42,8 +42,8 @@ impl Report {
         report.columns =
             features.into_iter().map(|feature| feature.report).chain(date_reports).collect();
         for column in &mut report.columns {
-            // A query lists only the values that it refers to, so unlisted values are a problem only if no cell
-            // matches.
+            // A query lists only the values that it refers to, so unlisted values are a problem only if no cell of the
+            // column has a listed value.
             if !column.is_unmatched() {
                 column.unlisted = 0;
             }

@@ -118,7 +118,8 @@ pub struct ReadOptions {
     pub format: Format,
     /// The table's location within the file.
     pub part: Part,
-    /// The settings of the CSV dialect that are declared or stored. The others are detected.
+    /// The settings of the CSV dialect that the mapping declares or that were stored at registration. The others are
+    /// detected from the file.
     pub csv: CsvDialect,
     /// The encoding of text that is not UTF-8 and has no byte order mark.
     pub encoding: Option<&'static encoding_rs::Encoding>,
@@ -134,7 +135,7 @@ pub struct ReadOptions {
     /// The encoding that a file without a header had at registration. If this is set, the encoding is not detected from
     /// the file's first bytes, which belong to a record.
     pub stored_encoding: Option<&'static encoding_rs::Encoding>,
-    /// The columns of a folder of Parquet files, if they are declared or stored.
+    /// The columns of a folder of Parquet files, if the mapping declares them or they were stored at registration.
     pub folder_columns: Option<Vec<String>>,
     /// Whether the table is a registered dataset. If so, one invalid file in a folder must not make the whole table
     /// unreadable.

@@ -1,9 +1,10 @@
 //! The `agency-node backup` commands, which copy the state while the daemon runs or restore a copy.
 //!
-//! A backup does not record the privacy budget that was spent after it was made. It therefore omits the jobs' keys,
-//! restoring it ends the jobs in progress, and the node releases no results until the budget ledger is known to be up
-//! to date or is written off (every budget then counts as spent). The *head file*, `book.head`, stores the length and
-//! last hash of the ledger outside the database, so that a rollback is detected.
+//! A backup does not record the privacy budget that was spent after it was made. A backup therefore omits the jobs'
+//! secure aggregation keys, and restoring it ends the jobs in progress. After a restore, the node releases no results
+//! until the budget ledger is known to be up to date or is written off (every budget then counts as spent). The *head
+//! file*, `book.head`, stores the length and last hash of the ledger outside the database, so that a rollback is
+//! detected.
 
 use std::path::{Path, PathBuf};
 
@@ -57,7 +58,7 @@ pub enum Backup {
         file: PathBuf,
         #[command(flatten)]
         dir: DataDirArg,
-        /// Folder with `signing-key.hex`, if it is neither in the backup nor in the directory.
+        /// Folder with `signing-key.hex`, if that file is neither in the backup nor in the data directory.
         #[arg(long, value_name = "DIR")]
         keys: Option<PathBuf>,
         #[command(flatten)]
@@ -91,7 +92,7 @@ impl Backup {
                     );
                 }
                 println_hint!(
-                    "later spending is not in this backup: keep `agency-node budget export` off this machine, too"
+                    "later spending is not in this backup: also keep the output of `agency-node budget export` off this machine"
                 );
                 Ok(())
             }
@@ -202,7 +203,7 @@ async fn restore(
     println!("{} is as it was when the backup was made", path.display());
     println!("  made by version {} at {}", contents.software, contents.date());
     println!(
-        "  repeat any later registrations, withdrawals, pins and decisions (`dataset`, `peers`, `steward`, `study`)"
+        "  repeat any later registrations, withdrawals, key pins and decisions (`dataset`, `peers`, `steward`, `study`)"
     );
     if let Some(missing_entries_error) = missing_entries_error {
         println!("the node does not start yet: {missing_entries_error}");
@@ -232,8 +233,8 @@ async fn reconcile(
     reconciled
 }
 
-/// Removes an empty write-ahead log. Connections that close simultaneously each leave it for the other to delete. It
-/// holds no data, and no other process has the database open.
+/// Removes an empty write-ahead log. Two SQLite connections that close simultaneously each leave the log for the other
+/// to delete. The log holds no data, and no other process has the database open.
 fn remove_empty_wal(database: &Path) {
     let side_file = |suffix: &str| {
         let mut name = database.as_os_str().to_owned();
@@ -294,7 +295,7 @@ async fn catch_up_from_export(dir: &DataDir, storage: &Storage, file: &Path) -> 
     ensure!(!exported.is_empty(), "{} is empty", file.display());
     ensure!(
         exported.len() >= local_lines.len(),
-        "{} is older than the backup, so it cannot show what was spent since: name an export from after it, or use \
+        "{} is older than the backup, so it cannot show what was spent since: name the newest export, or use \ \
          --write-off",
         file.display()
     );
@@ -309,8 +310,8 @@ async fn catch_up_from_export(dir: &DataDir, storage: &Storage, file: &Path) -> 
     Ok(())
 }
 
-/// Returns a warning about where an export ends. Without a head file, only the operator can tell whether it covers the
-/// last job.
+/// Returns a warning about where an export ends. Without a head file, only the operator can tell whether the export
+/// covers the node's last job.
 fn export_end_warning(export: &[String]) -> anyhow::Result<String> {
     let last: Entry = serde_json::from_str(export.last().map_or("", String::as_str))
         .context("the last line of the export is not an entry of a budget ledger")?;

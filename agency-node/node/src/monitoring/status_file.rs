@@ -1,8 +1,9 @@
 //! The daemon's status file for the `status` and `health` commands: the daemon's connection state, and the reason why
 //! it is idle.
 //!
-//! The file is only for operators and monitoring. No decision depends on it, and only the data directory's lock shows
-//! whether a daemon is running. The file's contents must not depend on dataset records, contributions or keys.
+//! The file is only for operators and monitoring. The node bases none of its decisions on the file, and only the data
+//! directory's lock shows whether a daemon is running. The file's contents must not depend on dataset records,
+//! contributions or keys.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -80,7 +81,8 @@ impl StatusFile {
         status_file
     }
 
-    /// Records an open session. An immediate reconnection is shown as the same session.
+    /// Records an open session. If `offline` was not called since the previous session opened, `since` keeps its value,
+    /// so both sessions appear as one.
     pub fn connected(&self) {
         self.change(|state| {
             if !state.status.connected {
@@ -194,7 +196,8 @@ impl State {
             return;
         }
         let why = match (why, previous_reason) {
-            // Omit the code `not-approved`, which would suggest that a data steward could resolve the problem.
+            // Omit the code `not-approved`, which would wrongly suggest that the job waits for a data steward's
+            // approval.
             (Some(why), _) if detail.is_some_and(RefusalDetail::replaces_code) => why,
             (Some(why), _) => format!("{code}: {why}"),
             (None, Some(previous_reason)) => previous_reason,

@@ -1,10 +1,10 @@
 //! Stores the budget ledger's head (its length and last hash) in a separate file, to detect a rolled-back database.
 //!
 //! A hash chain reveals modified, missing and reordered entries, but a truncated chain is still consistent. The head is
-//! therefore also written to `book.head`, after every entry and before anything that depends on it is sent. It only
-//! moves forward. Neither the hash chain nor this file reveals a restore of the whole directory. For that case the
-//! aggregator reports the last head that it saw ([`halt`](crate::state::halt)), and the operator stores heads off the
-//! machine (`agency-node budget show`).
+//! therefore also written to `book.head`, after every entry and before any message that depends on that entry is sent.
+//! The stored head only moves forward. Neither the hash chain nor this file reveals a restore of the whole directory.
+//! For that case the aggregator reports the last head that it saw ([`halt`](crate::state::halt)), and the operator
+//! stores heads off the machine (`agency-node budget show`).
 //!
 //! This module is independent of the database and of budget accounting.
 
@@ -77,7 +77,7 @@ pub enum LedgerHeadError {
     },
     /// The file's content cannot be parsed as a head.
     #[error(
-        "{path} is not readable as the head of a budget ledger; treat it as lost: move it away and start again",
+        "{path} is not readable as the head of a budget ledger; treat it as lost: move it away and rerun the command",
         path = path.display()
     )]
     Malformed {
@@ -145,11 +145,11 @@ impl LedgerHeadFile {
     /// appending. `since` is the sequence number of the first entry whose head was written to the file, or `None` if
     /// there is none.
     ///
-    /// The ledger may be longer than the file says, after a crash between the two writes. Nothing that depends on such
-    /// an entry has been sent.
+    /// The ledger may be longer than the file says, after a crash between writing an entry to the database and updating
+    /// the head file. Nothing that depends on such an entry has been sent.
     ///
     /// # Errors
-    /// Fails if the head file is missing, or the ledger does not contain its head.
+    /// Fails if the head file is missing, or the ledger has never had the head that the file stores.
     pub fn check(
         &self,
         head: Option<Head>,

@@ -32,8 +32,8 @@ pub(super) fn make_inputs(rows: Rows<'_>, vocabulary_size: usize) -> Inputs {
     Inputs::new(bad).with_integers(token_ids, context, 0).with_integers(targets, context, IGNORED)
 }
 
-/// Returns a few distinct windows for the independence probe, which checks that a row's gradient does not depend on
-/// other rows.
+/// Returns a few distinct windows for the independence probe, which checks that one window's gradient does not depend
+/// on the other windows in the batch.
 pub(super) fn probe_inputs(context: usize, vocabulary_size: usize) -> Inputs {
     const ROWS: usize = 7;
     let values = |offset: usize| {

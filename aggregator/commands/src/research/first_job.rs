@@ -44,8 +44,8 @@ pub struct JobOptions {
     /// Leave a column out. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub ignore: Vec<String>,
-    /// Privacy parameter epsilon, or `none` for a model without differential privacy [default: 2, or less to fit
-    /// published limits and the study].
+    /// Privacy parameter epsilon, or `none` for a model without differential privacy [default: 2, or less if the
+    /// agencies' published limits or the study require it].
     #[arg(long, value_name = "E")]
     pub epsilon: Option<EpsilonTarget>,
     /// The model family [default: trees, unless more agencies allow another family].
@@ -66,7 +66,7 @@ pub struct TuningOptions {
     /// With --base, the target holds answers to this prompt, which has columns in braces: "Summarize: {report}".
     #[arg(long, value_name = "TEXT", requires = "base")]
     pub prompt: Option<String>,
-    /// With --base, the target holds conversations [default: if it is called "messages"].
+    /// With --base, the target holds conversations [default: on if the target column is called "messages"].
     #[arg(long, requires = "base", conflicts_with = "prompt")]
     pub conversations: bool,
     /// With --base, the maximum number of tokens per record [default: 256, or 512 for conversations].
@@ -95,7 +95,7 @@ impl From<JobOptions> for DraftRequest {
     }
 }
 
-/// Prints the job file, and its notes on standard error.
+/// Prints the job file on standard output, and notes about the job on standard error.
 pub(super) async fn run(
     mut client: Client,
     request: &DraftRequest,

@@ -63,7 +63,7 @@ pub async fn page(
         @for (name, entries) in text::group_by_key(found.iter().map(|entry| (entry.report.dataset.as_str(), entry))) {
             (dataset(&visitor, name, &entries, words))
         }
-        p.note { "For other catalogues: " a href="/data.json" { "all datasets in DCAT-US" } "." }
+        p.note { "For import into other catalogues: " a href="/data.json" { "all datasets in DCAT-US" } "." }
     };
     Ok(PageContent::new("Catalogue", main))
 }
@@ -79,7 +79,8 @@ pub async fn export(visitor: Visitor) -> Result<Response, ErrorPage> {
     Ok(page_content::file("application/json", catalog))
 }
 
-/// Renders one dataset with all agencies that have it, since a query or job addresses them by one name.
+/// Renders one dataset with all agencies that have it, since a query or job addresses all these agencies' tables by one
+/// dataset name.
 fn dataset(visitor: &Visitor, name: &str, entries: &[&Entry], words: &str) -> Markup {
     let cards = || entries.iter().filter_map(|entry| entry.card.as_ref());
     let records =
@@ -134,7 +135,8 @@ fn dataset(visitor: &Visitor, name: &str, entries: &[&Entry], words: &str) -> Ma
     }
 }
 
-/// Lists columns, the most common first. `names` has one item per card that has the column, out of `cards` cards.
+/// Lists columns, the most common first. `names` repeats a column's name once for each dataset card that has the
+/// column. `cards` is the total number of cards.
 fn summarise_columns<'a>(names: impl Iterator<Item = &'a str>, cards: usize) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     names.for_each(|name| *counts.entry(name).or_default() += 1);

@@ -1,4 +1,4 @@
-//! The three value types that both databases store identically.
+//! The three value types that SQLite and PostgreSQL store identically.
 
 /// A column value. NULL is typed, because PostgreSQL requires that.
 #[derive(Debug, Clone, PartialEq, Eq)]

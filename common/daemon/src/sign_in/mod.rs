@@ -134,7 +134,8 @@ impl RelyingParty {
         let provider = self.provider.clone();
         let call = move || {
             let (tokens, settings) = (provider.redeem(&browser, &code)?, &provider.settings);
-            // Fetch the keys after the token on every sign-in, so that new keys and revocations take effect at once.
+            // On every sign-in, fetch the provider's public keys after receiving the ID token, so that a new key is
+            // accepted and a revoked key is rejected at once.
             let keys = provider.keys()?;
             let verified = id_token::check(
                 tokens.id_token.reveal(),

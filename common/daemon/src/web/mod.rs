@@ -1,7 +1,7 @@
 //! The HTTP/1.1 server for web pages, with optional TLS, resource limits and security headers.
 //!
-//! It never shares the federation's port, and is independent of page content and access control. A client that stalls
-//! or exceeds a size or connection limit loses only its connection.
+//! It never shares the port on which nodes connect to the aggregator, and is independent of page content and access
+//! control. A client that stalls or exceeds a size or connection limit loses only its connection.
 
 mod certificate;
 mod cookie;
@@ -53,7 +53,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time after which a client that reads none of the response is disconnected.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time after which any connection is closed. It allows for large downloads.
+/// Maximum lifetime of a connection, even an active one. It is long enough for large downloads.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Maximum size of the request line and headers, in bytes. A GET form puts its input, which may be long, into the URL,
 /// where a three-byte UTF-8 character takes nine bytes after percent-encoding.

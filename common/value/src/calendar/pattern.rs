@@ -10,7 +10,7 @@ const FIELDS: [&str; 8] = ["YYYY", "MON", "YY", "MM", "DD", "hh", "mm", "ss"];
 const MAX_PATTERN_BYTES: usize = 64;
 
 /// A date pattern made of `YYYY` or `YY`, `MON` (a month name) or `MM`, `DD`, `hh`, `mm`, `ss` and literal separators.
-/// `M` and `D` match one or two digits.
+/// A single `M` (month) or `D` (day) matches one or two digits, whereas `MM` and `DD` match exactly two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pattern<'a> {
     text: &'a str,

@@ -1,4 +1,5 @@
-//! Per-group metrics for reports and model cards. No round depends on them.
+//! Per-group metrics for reports and model cards. Neither the fairness gate's verdict nor any later round of the job
+//! uses these metrics.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ pub const OTHER: &str = "any other";
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GroupFigures {
-    /// The column.
+    /// The name of the column whose values define the groups.
     pub column: String,
     /// Its groups, in the job's order; [`OTHER`] comes last.
     pub groups: Vec<GroupFigure>,
@@ -37,7 +38,8 @@ pub struct GroupFigure {
     pub figures: BTreeMap<Metric, Interval>,
 }
 
-/// Computes the metrics of all groups from a sum in records.
+/// Computes the metrics of all groups from `records`: the round's noisy sum divided by its fixed-point scale, so that
+/// one record counts as 1.
 pub(super) fn figures(
     columns: &[GroupSpec],
     cells: &Cells,

@@ -57,8 +57,8 @@ fn version_12_composes_training_and_evaluation_in_parallel() {
     }
 }
 
-/// An agency that is one privacy unit contributes to both training and evaluation, and a job without noise has no
-/// privacy cost.
+/// In `silo` mode, the privacy unit is a whole agency, which contributes to both training and evaluation. A job without
+/// noise has no privacy cost.
 #[test]
 fn silo_and_noiseless_jobs_get_no_parallel_composition() {
     let toy = include_str!("../../../../simulations/scenarios/toy-job.toml");

@@ -57,7 +57,7 @@ pub(crate) fn manifest(text: &str) -> Manifest {
 }
 
 /// Builds a card from evaluations of 1000 records, each given as (correct predictions, total loss). The loss is in
-/// units of its clipping bound, 8, so a total of 60 is a mean loss of 0.48.
+/// units of its clipping bound, 8, so a total of 60 is a mean loss of 60 * 8 / 1000 = 0.48.
 fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
     let job = Job::new(manifest(text)).unwrap();
     let mut state = job.initial_state();
@@ -244,7 +244,8 @@ fn card_files_round_trip() {
 
 #[test]
 fn card_warns_of_poor_or_unmeasured_calibration() {
-    // Every prediction is near 0 or 1 and three in ten are wrong: a loss of 2.4, where a constant has ln 2.
+    // Every prediction is near 0 or 1 and three in ten are wrong: the mean log loss is 2.4, whereas always predicting
+    // 0.5 gives ln 2.
     let measured = card(JOB, &[(700, 300)]);
     let Some(CardCalibration::Measured(found)) = &measured.calibration else {
         panic!("{measured}")

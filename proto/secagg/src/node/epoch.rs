@@ -1,6 +1,7 @@
 //! Epoch setup at a node. The node publishes fresh keys and a commitment to its *coin* (its random contribution to the
-//! communication graph), reveals the coin once all commitments are fixed, encapsulates to its peers in the resulting
-//! graph, and confirms the keys. The resulting key chains are in [`super::chains`].
+//! communication graph), reveals the coin once all commitments are fixed, sends an ML-KEM encapsulation (in a signed
+//! *parcel*) to each of its peers in the resulting graph, and confirms the keys. The resulting key chains are in
+//! [`super::chains`].
 //!
 //! An epoch may start without unreachable nodes. They have no chain, so a cohort that includes them is rejected until
 //! the next epoch.
@@ -36,7 +37,7 @@ pub struct NodeEpochHello {
 
 impl NodeEpochHello {
     /// Validates the `EpochStart` message, then generates and signs fresh keys and a coin commitment. The caller must
-    /// ensure that (epoch, restart) strictly increases.
+    /// ensure that the pair `(start.epoch, start.restart)` strictly increases from one call to the next within a job.
     ///
     /// # Errors
     /// [`Fault`] if `start` fails verification or excludes this node, or if key generation fails.
@@ -95,8 +96,8 @@ pub struct NodeEpochPeers {
 }
 
 impl NodeEpochPeers {
-    /// Checks that every coin opens its commitment, computes the graph, checks the
-    /// peers' keys against the roll and encapsulates to each of them.
+    /// Checks that every coin opens its commitment, computes the graph, checks the peers' keys against the roll and
+    /// encapsulates a secret to each peer.
     ///
     /// # Errors
     /// [`Fault::PeerMisbehaved`] naming the aggregator, or the peer whose key is bad.

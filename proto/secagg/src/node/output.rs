@@ -30,8 +30,8 @@ pub enum NodeOutput {
     Stopped(Fault),
     /// The shares have been received. Call [`NodeRound::provide_vector`] once the vector is ready.
     VectorNeeded,
-    /// It is this node's turn to upload. Charge the budget and mark the attempt spent,
-    /// durably, then call [`NodeRound::release_upload`].
+    /// It is this node's turn to upload. Durably store both the privacy budget charge and the fact that this attempt
+    /// has been used, then call [`NodeRound::release_upload`].
     ChargeNeeded {
         /// Root hash of the masked vector that will be sent.
         payload_hash: Digest,
@@ -41,7 +41,7 @@ pub enum NodeOutput {
     Opened {
         /// Sum of the survivors' vectors modulo `2^b`, where `b` is the bit width of an element.
         sum: Lanes,
-        /// U, the nodes in the sum.
+        /// The nodes whose vectors are in the sum (the set U in `PROTOCOL.md`).
         survivors: NodeSet,
         /// Root hash of the sum's chunks.
         sum_root: Digest,

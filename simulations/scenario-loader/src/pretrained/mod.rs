@@ -32,7 +32,7 @@ const DEFAULT_CONTEXT: u32 = 256;
 /// Default context length for conversations, which have several turns and often a system prompt.
 const CONVERSATION_CONTEXT: u32 = 512;
 
-/// Default LoRA ranks: the usual one, and that of a decoder trained with differential privacy. The second is lower
+/// Default LoRA ranks: the usual one, and that of a decoder trained with differential privacy. The second rank is lower
 /// because the noise's norm grows with the number of trained parameters.
 const DEFAULT_RANKS: [i64; 2] = [8, 1];
 
@@ -111,13 +111,13 @@ fn check_pinned(pinned: &[PublicFile], found: &[PublicFile], folder: &Path) -> R
         return Ok(());
     };
     Err(format!(
-        "{} is not the file that the job has pinned. Restore the pinned files, or pin the job's original file again \
+        "{} is not the file that the job has pinned. Restore the pinned files, or pin the unpinned job file again \ \
          with `simulate pin`",
         folder.join(&file.name).display()
     ))
 }
 
-/// Returns the folder with a model's base files, at the commit on which it was trained.
+/// Returns the folder with the files of a fine-tuned model's base, at the base's commit that was used for fine-tuning.
 ///
 /// # Errors
 /// If the base is unavailable.

@@ -72,7 +72,8 @@ fn refusal_suggests_mapping_lines_that_resolve_it() {
         let export = Export::new("t.csv", &table);
         let lines = register(&export.path, "").unwrap_err();
         assert!(lines.contains(line), "{table:.60}: {lines}");
-        // In the last case, replace the line that has only one cell, so that every row can be read.
+        // The last table in the list has a line with only one cell (`note`). Replace that line, so that every row can
+        // be read.
         export.write(table.replace("\nnote\n", "\n;2\n"));
         let mapping = register(&export.path, &lines).unwrap();
         assert_eq!(numbers(&export.path, &mapping, "x")[0], first, "{table:.60}");

@@ -1,5 +1,5 @@
-//! Retries for an offer whose dataset is briefly unreadable, for example while its file is replaced or its drive is
-//! offline. A refused job is never offered again, so the node retries a few times before refusing.
+//! Retries for an offered job whose dataset is briefly unreadable, for example while its file is replaced or its drive
+//! is offline. A refused job is never offered again, so the node retries a few times before refusing.
 
 use time::{Duration, OffsetDateTime};
 
@@ -14,7 +14,8 @@ const MAX_RETRY_DELAY: Duration = Duration::seconds(20);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReadRetry {
     delay: Duration,
-    /// Time of the next retry. The delay starts at the first check after the failure, because reading may take long.
+    /// Time of the next retry. It is `None` until the first call of `is_due` after the failure. The delay starts at
+    /// that call, because the failed read may itself have taken longer than the delay.
     retry_at: Option<OffsetDateTime>,
 }
 
@@ -30,7 +31,7 @@ impl ReadRetry {
         Self { delay: FIRST_RETRY_DELAY, retry_at: None }
     }
 
-    /// Returns whether the next retry is due.
+    /// Returns whether the next retry is due. It is always due if the current time is unknown (`now` is `None`).
     pub(crate) fn is_due(&mut self, now: Option<OffsetDateTime>) -> bool {
         now.is_none_or(|now| now >= *self.retry_at.get_or_insert(now + self.delay))
     }

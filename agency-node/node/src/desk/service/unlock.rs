@@ -2,8 +2,8 @@
 //! checks jobs and dataset cards against the records of a dataset.
 //!
 //! These checks add no noise and cost no privacy budget. They reveal whether a value occurs in a column, and whether a
-//! number is its minimum or maximum. The identity provider's staff can sign in as any steward, so a sign-in alone must
-//! not allow these checks.
+//! number is the column's minimum or maximum. The identity provider's staff can sign in as any steward, so a sign-in
+//! alone must not allow these checks.
 
 use std::sync::PoisonError;
 
@@ -31,7 +31,8 @@ pub fn access_denied_notice(
     dataset: &str,
     next: &str,
 ) -> Option<Markup> {
-    // A local desk is not restricted, because its user already has an account on the node's machine.
+    // A local desk (one without sign-in) is not restricted, because its user already has an account on the node's
+    // machine.
     let steward = desk_request.steward.as_ref()?;
     if !context.policy.approval.may_approve(&steward.name, dataset) {
         return Some(

@@ -22,7 +22,7 @@ impl Network {
         Self { graph: graph.clone(), tensors }
     }
 
-    /// The interval ends of a survival network.
+    /// The end time of each time interval of a survival network.
     pub(super) fn intervals(&self) -> &[f64] {
         &self.graph.intervals
     }

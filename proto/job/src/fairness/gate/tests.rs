@@ -16,7 +16,7 @@ fn gate(criteria: Vec<GateSpec>, sigma: f64) -> Gate {
     Gate { spec, groups: vec![groups], scale: 100.0, sigma, weight: 1.0 }
 }
 
-/// The sum of these groups, in integer units.
+/// Builds the aggregated vector: the counts of one group after another, multiplied by the fixed-point scale.
 fn sum(gate: &Gate, groups: &[Counts]) -> Vec<i64> {
     let mut sum = vec![0; gate.cells().coordinates()];
     let values = groups.iter().flat_map(|group| {
@@ -26,6 +26,7 @@ fn sum(gate: &Gate, groups: &[Counts]) -> Vec<i64> {
     sum
 }
 
+/// `records[label][predicted class]` is a number of records; `predicted` is the sum of the predicted probabilities.
 fn counts(records: [[f64; 2]; 2], predicted: f64) -> Counts {
     Counts { records, predicted }
 }
@@ -155,6 +156,6 @@ fn intervals_reach_their_nominal_coverage() {
         };
         missed += i32::from(!result.lines.iter().zip(truth).all(covers_truth));
     }
-    // The limit is 5 % plus three binomial standard deviations.
+    // The upper limit is the nominal number of misses (5 % of 1000 trials) plus three binomial standard deviations.
     assert!((5..=71).contains(&missed), "{missed} of {trials}");
 }

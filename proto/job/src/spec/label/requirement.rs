@@ -1,5 +1,5 @@
-//! Checks whether a model needs a label. The check uses the model families, which depend on `data`, so it lives here to
-//! avoid a module cycle.
+//! Checks whether a model needs a label. The check uses the model families, which import the module `spec::data`, so
+//! placing the check in that module would create a cycle.
 
 use crate::spec::data::{DataSpec, NO_LABEL};
 use crate::spec::{ModelSpec, SpecError};

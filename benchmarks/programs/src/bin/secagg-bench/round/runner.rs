@@ -1,5 +1,5 @@
-//! Runs and times the key epoch (pairwise key agreement) and the rounds at the aggregator. A round lasts from its
-//! opening to its certificate; later checks are not timed.
+//! Runs and times the key epoch (pairwise key agreement) and the rounds at the aggregator. A round lasts from its start
+//! (`ServerRound::open`) to its certificate; later checks are not timed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,11 +22,11 @@ use tributary_federation::secagg::party::{RoundContext, state_from_sum};
 
 /// The measurements of one round.
 pub struct RoundMeasurement {
-    /// Seconds from the opening to the certified result.
+    /// Seconds from the start of the round to the certified result.
     pub round_s: f64,
     /// Seconds per phase.
     pub phases: BTreeMap<&'static str, f64>,
-    /// Seconds spent in the state machine.
+    /// Seconds spent in the aggregator's state machine.
     pub machine_s: f64,
     /// Largest absolute difference between the decoded mean and the unquantised mean.
     pub error: f64,
