@@ -1,4 +1,5 @@
-//! The agencies' signed source statements in a job's evidence, one per line.
+//! The agencies' signed source statements in a job's evidence, one per line. A source statement names the dataset
+//! version that an agency used for the job, and how the job was approved.
 //!
 //! Each is signed for this specific job, so it need not be in the job log's hash chain. An omission is detectable,
 //! because each agency has the same statement in its audit log.
@@ -35,7 +36,7 @@ pub fn sources(run: &RunDir, replay: &Replay) -> Result<Vec<SignedSource>, Evide
 }
 
 /// Returns the participating agencies without a source statement: either their nodes ran an older version, or their
-/// lines were omitted. The result is empty if no agency has a statement.
+/// lines were omitted. As an exception, the result is empty if no participating agency has a statement.
 #[must_use]
 pub fn agencies_without_statement(replay: &Replay, sources: &[SignedSource]) -> Vec<String> {
     let survivors = survivors(replay);

@@ -66,6 +66,7 @@ impl PrivacyStatement {
     /// Builds the statement of a job in mode `none` in the given format.
     pub(super) fn for_plain_job_in_format(format: u32, about: Identification) -> Self {
         let wording = legacy::wording_for_format(format);
+        // Formats before 3 list the trust assumptions of distributed noise even for a job without noise.
         let trust = if format < 3 {
             promises::trust(NoiseScope::Distributed, wording)
         } else {
@@ -93,6 +94,7 @@ impl Claims {
     fn from_job(format: u32, job: &JobPrivacy, unit: Unit) -> Result<Self, DpError> {
         let wording = legacy::wording_for_format(format);
         let charged = job.epsilon()?;
+        // `room` is a magnitude that each coordinate must hold without clamping. It can coarsen the fixed-point scale.
         let has_room = job.releases().any(|planned| planned.release.parameters.room.is_some());
         let adversaries = Adversary::for_format(format)
             .into_iter()

@@ -1,8 +1,8 @@
 //! Hybrid key agreement between two nodes. HKDF combines X25519 (RFC 7748) and ML-KEM-768 (FIPS 203), so the root key
-//! stays secret as long as either scheme is secure. Each node encapsulates to the other, and can therefore prove in the
-//! same message that it knows the X25519 secret and the secret of its own encapsulation. The cryptographic library
-//! draws the randomness for key pairs and encapsulations from the operating system. This module is independent of the
-//! messages and the ratchet.
+//! stays secret as long as either scheme is secure. Each node encapsulates to the other, and can therefore prove, in
+//! the message that carries its ciphertext, that it knows the X25519 secret and the secret of its own encapsulation.
+//! The cryptographic library draws the randomness for key pairs and encapsulations from the operating system. This
+//! module is independent of the messages and the ratchet.
 //!
 //! Below, `ct_ij` and `ss_ij` are the ciphertext and shared secret of the encapsulation from node i to node j, and
 //! `x_ij` is their X25519 shared secret.
@@ -100,8 +100,8 @@ pub(crate) fn encapsulate(
     Some((ciphertext, kem_secret(secret.as_ref()).ok()?))
 }
 
-/// Computes the key confirmation tag, which proves to `to` that `from` holds their X25519 secret and the secret of its
-/// own encapsulation.
+/// Computes the key confirmation tag, which proves to `to` that `from` holds the pair's X25519 shared secret and the
+/// secret that `from` encapsulated.
 pub(crate) fn confirmation(
     transcript: &Digest,
     from: NodeIndex,
@@ -125,7 +125,8 @@ pub(crate) struct Direction<'a> {
     pub(crate) secret: &'a KemSecret,
 }
 
-/// Derives the first chain key of the pair's ratchet. The order of the two directions does not affect the result.
+/// Derives the first chain key of the pair's ratchet (`root_ij` in the module comment). The order of the two directions
+/// does not affect the result.
 pub(crate) fn derive_first_chain_key(
     transcript: &Digest,
     one: &Direction<'_>,

@@ -1,6 +1,6 @@
 //! Tests a malicious aggregator between the *grant* (the list of nodes that may upload) and the upload, and
-//! out-of-order calls by a node's caller. A *turn* asks one node to start or resume its upload. A node releases only
-//! one vector, and only after the privacy budget charge.
+//! out-of-order calls by the code that drives a node's state machine. A *turn* asks one node to start or resume its
+//! upload. A node releases only one vector, and only after the privacy budget charge.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -167,7 +167,7 @@ fn a_second_turn_gives_the_identical_bytes() {
 }
 
 /// A broken connection may need a few repeated uploads, but the node limits them, so that an aggregator cannot exhaust
-/// its bandwidth.
+/// the node's bandwidth.
 #[test]
 fn node_rejects_more_than_sixteen_upload_turns() {
     let mut cluster = cluster();

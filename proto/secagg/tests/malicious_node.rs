@@ -110,7 +110,8 @@ fn share_list_must_match_the_survivor_manifest() {
         shares.self_shares[1] = shares.self_shares[0]
     });
     assert_cheater_evicted(twice, expected_text, true);
-    // Unsolicited shares of both kinds for one node are rejected.
+    // The cheater reveals an escrow share of a survivor, in addition to the requested share of that survivor's
+    // self-mask seed.
     let both = run_with_altered_shares(no_dropouts(), |shares| {
         let (node, share) = shares.self_shares[3];
         let share = tributary_secagg::messages::RevealedEscrowShare(share.0);
@@ -265,7 +266,7 @@ fn conflicting_or_unsigned_ready_evicts_its_sender() {
     });
     let outcome = assert_cheater_evicted(unsigned, "bad signature", false);
     assert!(outcome.evidence.is_empty());
-    // An unsigned second message is no evidence, although the node is still blamed.
+    // A second message with an invalid signature proves no equivocation, although the node is still blamed.
     let one_signed = cheat(Kind::Ready, |_, message| {
         let NodeMessage::Ready(mut other) = message.clone() else { unreachable!() };
         other.relay = Digest::ZERO;

@@ -1,4 +1,5 @@
-//! TCP settings for both ends: small frames are sent immediately, and keepalive detects a dead peer below HTTP/2.
+//! TCP settings for both ends: small frames are sent immediately, and TCP keepalive detects a dead peer independently
+//! of HTTP/2.
 
 use std::io;
 use std::time::Duration;

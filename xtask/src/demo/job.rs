@@ -13,7 +13,7 @@ const DEFAULT_MIN_SURVIVORS: i64 = 5;
 pub struct DemoJob {
     /// The job file.
     pub text: String,
-    /// Agencies in the order of the roster, largest first.
+    /// Agencies in the order of the roster, which starts with the agency that has the most records.
     pub agencies: Vec<String>,
     /// Training rounds.
     pub rounds: u32,
@@ -30,8 +30,8 @@ pub struct DemoJob {
 impl DemoJob {
     /// Creates the job from its file, with optional overrides of the number of rounds and agencies.
     ///
-    /// With fewer agencies, `min_survivors` becomes the smallest value that the protocol allows, capped at 5. This
-    /// tolerates a dropout if there are at least five agencies.
+    /// With fewer agencies than the file lists, `min_survivors` becomes the smallest value that the protocol allows,
+    /// capped at 5. This tolerates a dropout if there are at least five agencies.
     pub fn new(template: &str, rounds: Option<u32>, agencies: Option<u16>) -> Result<Self> {
         let mut table: Table = template.parse().context("the demo's job file is not valid TOML")?;
         let file: File = table.clone().try_into().context("the demo's job file is incomplete")?;

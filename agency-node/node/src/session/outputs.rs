@@ -1,8 +1,8 @@
 //! Processes the engine's outputs in order, persisting before sending.
 //!
 //! All writes that must precede a frame form one transaction, and those that [may wait](Write::is_deferrable) join the
-//! next. A round therefore takes two transactions: one for the key update and the previous round's deferred writes, and
-//! one for the privacy budget charge.
+//! next transaction. A round therefore takes two transactions: one for the updated key-epoch secret and the previous
+//! round's deferred writes, and one for the privacy budget charge.
 
 use tokio::sync::mpsc;
 use tributary_wire::session::{FromNode, Secagg};
@@ -46,7 +46,8 @@ pub(crate) async fn process_outputs(
                     ended = send(to_server, frame, stop).await;
                 }
                 if ended.is_none() {
-                    // All messages of the upload were passed to the connection, so mark it as sent in the ledger.
+                    // All messages of the upload were passed to the connection, so mark the upload as sent in the
+                    // budget ledger.
                     for confirmation in engine.confirm_upload(now, job) {
                         match confirmation {
                             Output::Note(problem) => tracing::warn!("{problem}"),

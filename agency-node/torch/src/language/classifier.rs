@@ -36,7 +36,8 @@ pub struct ClassifierFamily {
     context: usize,
     vocabulary_size: usize,
     outputs: usize,
-    /// Whether each row holds a pair of texts, which is classified by their similarity.
+    /// Whether each row holds a pair of texts. A pair is classified by the cosine similarity of the two texts'
+    /// embeddings.
     pairs: bool,
 }
 

@@ -28,8 +28,9 @@ impl Masking {
         masked_token_count(self.mask_rate, self.context)
     }
 
-    /// Masks windows, each of which is followed by the mask token. Returns tokens `[rows, context]` (-1 for padding),
-    /// and the masked positions and original tokens, `[rows, max_masked]` each.
+    /// Masks one window per row. A row holds the window's `context` positions and then the ID of the mask token.
+    /// Returns tokens `[rows, context]` (-1 for padding), and the masked positions and original tokens,
+    /// `[rows, max_masked]` each.
     pub(super) fn mask_windows(&self, rows: Rows<'_>, salt: &Salt) -> Inputs {
         let (count, context, max_masked) = (rows.len(), self.context, self.max_masked());
         let mut token_ids = Vec::with_capacity(count * context);
@@ -51,8 +52,8 @@ impl Masking {
         inputs.with_integers(positions, max_masked, 0).with_integers(targets, max_masked, IGNORED)
     }
 
-    /// Returns a few distinct windows of different lengths for the independence probe, which checks that a row's
-    /// gradient does not depend on other rows.
+    /// Returns a few distinct windows of different lengths for the independence probe, which checks that a window's
+    /// gradient does not depend on the other windows of the batch.
     pub(super) fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
         const ROWS: usize = 7;
         let context = self.context;
@@ -63,7 +64,7 @@ impl Masking {
             if position == context {
                 return last_token;
             }
-            // Tokens span the whole vocabulary, and each row is shorter than the previous one.
+            // Tokens span the whole vocabulary, and later rows have more padding.
             let token = (quasi_random(i) * self.vocabulary as f64).floor() as f32;
             let is_token = position < context - row * context / (2 * ROWS);
             if is_token { token.min(last_token) } else { PADDING }

@@ -136,7 +136,8 @@ fn disconnect_or_invalid_frame_triggers_a_restart() {
         let process = with_peer(peer);
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
         let error = RemoteTrainer::open(process, &model, 1, 1).unwrap_err().to_string();
-        // The call is retried with a restarted program, which does not exist.
+        // The client tries to restart the trainer program, whose path in this test does not exist. That path in the
+        // error shows that a restart was attempted.
         assert!(error.contains("/no/such/program"), "{error}");
     }
 }

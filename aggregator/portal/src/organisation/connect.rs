@@ -1,8 +1,8 @@
 //! The `/connect` page, where a user enters the device code that `aggregator connect` displays, reviews the request and
 //! approves it, and the two endpoints that the command calls.
 //!
-//! Approval requires a recent sign-in at the provider. Otherwise a certificate could create a sign-in link, the link a
-//! session, and the session another certificate, indefinitely.
+//! Approval requires a recent sign-in at the single sign-on provider. Otherwise a certificate could create a sign-in
+//! link, the link a session, and the session another certificate, indefinitely.
 
 use std::sync::Arc;
 

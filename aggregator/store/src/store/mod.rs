@@ -49,13 +49,13 @@ impl Store {
         reopened
     }
 
-    /// Opens the state that a server keeps for the federation with this public key, and brings its schema up to date.
-    /// `folder` is for scratch files.
+    /// Opens the state that a PostgreSQL server keeps for the federation with this public key, and brings its schema up
+    /// to date. `folder` is for scratch files.
     ///
     /// # Errors
     /// If the server is unreachable or refuses the connection, the database holds no state or that of another
     /// federation, the state has moved, or the database needs a migration while an older version of the aggregator is
-    /// using it. Then nothing is changed.
+    /// using it. In all these cases, the database is left unchanged.
     pub async fn connect(
         server: &Server,
         folder: &Path,
@@ -174,8 +174,9 @@ impl Store {
             .map_or_else(Some, |is_read_only| is_read_only.then_some(read_only))
     }
 
-    /// Returns why the database rejects writes, without paths or addresses so that any member may see it. The database
-    /// is tested directly, because a process that cannot write to it also cannot report an [`Outage`](crate::Outage).
+    /// Returns why the database rejects writes, without paths or addresses so that any member may see the reason. The
+    /// database is tested directly, because a process that cannot write to it also cannot report an
+    /// [`Outage`](crate::Outage).
     pub(crate) async fn write_obstacle(&self) -> Option<String> {
         let disk = if self.is_shared() { None } else { disk::find_write_problem(&self.folder) };
         let disk = disk.map(|problem| problem.cause);
@@ -201,7 +202,7 @@ impl Store {
         self.pool.close().await;
     }
 
-    /// Connects to a database without a state and creates its tables.
+    /// Connects to a PostgreSQL database that holds no federation's state yet, and creates the tables.
     pub(crate) async fn connect_empty(server: &Server, folder: &Path) -> Result<Self, StoreError> {
         Self::connect_unchecked(server, folder)
             .await?

@@ -33,16 +33,17 @@ const TABLE_BOUNDS_COMMENT: &str = "# Bounds, values and classes were read from 
 /// The model family used when the author specifies none.
 pub const DEFAULT_FAMILY: &str = FAMILIES[0];
 
-/// Minimum number of records for early stopping on a held-out eighth.
+/// Minimum number of records for early stopping in a draft, which holds out an eighth of the records for evaluation.
 const MIN_RECORDS_FOR_STOPPING: u64 = 400;
 
-/// Minimum number of records at which the held-out loss is stable enough for a shorter patience.
+/// Minimum number of records at which the held-out loss is stable enough for early stopping after 4 evaluations without
+/// improvement, instead of 8.
 const MIN_RECORDS_FOR_SHORT_PATIENCE: u64 = 20_000;
 
 /// Line width at which lists are wrapped.
 const MAX_LINE_WIDTH: usize = 110;
 
-/// A target epsilon, or `none` for no differential privacy. The default is 2.
+/// A target epsilon, or `None` (written as the text `none`) for no differential privacy. The default is 2.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct EpsilonTarget(pub Option<f64>);
 

@@ -43,8 +43,8 @@ impl Job {
     /// Returns the noisy mean [score](Scores::score) and count of all agencies' records; `None` if [`Job::attribution`]
     /// returns `None`.
     ///
-    /// An agency uses this to inspect its own records. Their scores minus this mean, divided by the other agencies'
-    /// share of all records, add up to the agency's attributed change.
+    /// An agency uses this to inspect its own records. The change in the fairness gap that is attributed to an agency
+    /// with `n` records is about `sum(score - mean) / (1 - n / count)`, summed over those records.
     #[must_use]
     pub fn mean_score(&self, state: &ModelState) -> Option<(f64, f64)> {
         mean_score(self.spec(), self.plan(), state)

@@ -65,7 +65,7 @@ impl<'a> ColumnRead<'a> {
 }
 
 /// Returns every split of a name into prefix and column number: `px12` is number 12 of `px` and number 2 of `px1`, and
-/// `px07` is number 7 of `px0` alone.
+/// `px07` is only number 7 of `px0`, because a column number has no leading zeros.
 pub(crate) fn numbered(key: &str) -> impl Iterator<Item = (&str, u32)> {
     let digits = key.bytes().rev().take_while(u8::is_ascii_digit).count();
     // A u32 has at most ten digits.
@@ -88,7 +88,8 @@ impl fmt::Display for ColumnRead<'_> {
 }
 
 impl JobSpec {
-    /// Returns every column that the job reads for any purpose, possibly with duplicates.
+    /// Returns every column that the job reads in any role (such as feature, label, group or person identifier),
+    /// possibly with duplicates.
     #[must_use]
     pub fn columns_read(&self) -> Vec<ColumnRead<'_>> {
         let Self {

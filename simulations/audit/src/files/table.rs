@@ -1,6 +1,7 @@
 //! Generates a small table, and its neighbours with one extra row or person.
 //!
-//! The planted rows include ordinary and malformed ones, as an agency's file may. This module is independent of jobs.
+//! The extra rows are called *planted*. They include ordinary and malformed ones, as an agency's file may. This module
+//! is independent of jobs.
 
 /// Number of rows. Each person has four consecutive rows in the table without planted rows.
 const ROWS: usize = 240;

@@ -2,7 +2,7 @@
 //!
 //! A query has one or more *tables of sums*, each a set of aggregates (*measures*) that share a filter. A *result cell*
 //! is one `GROUP BY` group, subdivided into *bands* (histogram bins) if the table has them. Sums are fixed-point
-//! integers, in steps of the *grid*.
+//! integers, in steps of the *grid*: the value 1 is stored as `grid.steps()`.
 
 mod by_code;
 mod measures;
@@ -41,7 +41,7 @@ pub(super) struct RowMatch {
     pub(super) cell: usize,
     /// Whether the table counts distinct persons, so that a person counts at most once per cell.
     pub(super) once_per_person: bool,
-    /// Whether the table's conditions hold.
+    /// Whether the row passes both the query's filter and the table's own filter.
     pub(super) holds: bool,
 }
 
@@ -74,7 +74,7 @@ enum Term {
     Product(Vec<Factor>),
 }
 
-/// A power of a column that is scaled from its bounds to [-1, 1].
+/// `scaled^power`, where `scaled` is a column's value, mapped linearly from the column's bounds to `[-1, 1]`.
 #[derive(Clone, Copy)]
 struct Factor {
     column: usize,
@@ -98,7 +98,7 @@ impl<'a> Sums<'a> {
         Some(Self { matcher, grid, sums: vec![0; layout.len()] })
     }
 
-    /// Adds a row to each table whose conditions hold.
+    /// Adds a row that passes the query's filter to each table whose own filter it also passes.
     pub(super) fn add(&mut self, row: &[CellValue], rng: &mut dyn CryptoRng) {
         for (table, RowMatch { cell, holds, .. }) in self.matcher.matching(row) {
             table.add(cell, row, holds, self.grid, rng, &mut self.sums);
@@ -256,7 +256,7 @@ impl Factor {
         Self { column: column_index(name, spec), middle, half_range, power }
     }
 
-    /// Returns the factor's value, or NaN if the cell is missing, even for a power of 0.
+    /// Returns the factor's value, or NaN if the row has no number in the column, even for a power of 0.
     #[inline]
     fn value(&self, row: &[CellValue]) -> f64 {
         match value_at(row, self.column) {

@@ -364,7 +364,8 @@ fn custom_network_is_auto_approved_only_if_listed() {
     assert!(matches!(fixture.verdict(), Verdict::Pending(_)));
 }
 
-/// Columns that single out one record make the sum reveal that record, whatever the network.
+/// Without noise, a feature that is non-zero for only one record (here patient `b17`) makes the gradient sum reveal
+/// that record, whatever the network.
 #[test]
 fn training_without_noise_is_never_auto_approved() {
     let text = r#"
@@ -478,7 +479,8 @@ fn unpublished_columns_need_a_stewards_approval_of_the_job() {
     }
 }
 
-/// A column that the dataset's mapping derives from a hidden column would expose that column, so it is hidden too.
+/// A column that the dataset's mapping derives from a hidden column would expose the hidden values, so the derived
+/// column is hidden too.
 #[test]
 fn column_derived_from_a_hidden_column_is_hidden() {
     let mut fixture = new_fixture();
@@ -493,7 +495,7 @@ fn column_derived_from_a_hidden_column_is_hidden() {
     assert!(
         matches!(fixture.verdict(), Verdict::HiddenColumn(reason) if reason.contains("it reads x"))
     );
-    // The dataset card may still make the column available explicitly.
+    // The dataset card may still make the derived column available by listing it.
     card.columns.insert("x".into(), x);
     fixture.card = Some(Ok(Some(card)));
     assert_eq!(fixture.verdict(), Verdict::Granted(ApprovalBasis::Policy));

@@ -32,8 +32,8 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     let datasets = storage.datasets().await?;
     for (a, b, relation) in crate::datasets::duplicates::conflicts(&datasets, share_budget) {
         eprintln_hint!(
-            "warning: the file of {a} {relation}, as {b}, and they have two budgets: nothing bounds what both together \
-             reveal. `agency-node dataset share-budget {b} --with {a}` merges them"
+            "warning: the file of {a} {relation} as dataset {b}, but the datasets have two budgets: nothing bounds what both \
+             reveal together. `agency-node dataset share-budget {b} --with {a}` merges the budgets"
         );
     }
     // Do not read the tables in full, which could exceed the service manager's start timeout.
@@ -67,6 +67,7 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     match trainers.probe_devices(&policy) {
         Ok(devices) => println!("{} is valid; this node trains on {devices}", file.display()),
         Err(problem) if trainers.required_at_start() => anyhow::bail!(problem),
+        // "Larger models" are those that need a separate trainer program (libtorch or transformers).
         Err(problem) => {
             println!(
                 "{} is valid; larger models cannot be trained here: {problem}",

@@ -1,4 +1,4 @@
-//! Tests of forecast refusals and of the visibility of remaining budgets.
+//! Tests of the forecast of which agencies will refuse a job, and of the visibility of remaining budgets.
 
 use tributary_job::catalogue::Remaining;
 use tributary_secagg::Identity;
@@ -75,7 +75,7 @@ fn every_violated_limit_is_reported_once_with_its_agencies() {
 #[test]
 fn study_overrun_is_certain_only_if_the_lower_bound_exceeds_the_limit() {
     // Returns `is_certain` of each finding, for a study with the limit `epsilon`. `spent` is the lower bound and the
-    // estimate of what its earlier jobs cost at nih, as mu squared.
+    // estimate of what its earlier jobs cost at nih, as the square of the Gaussian differential privacy parameter mu.
     let certainties = |epsilon, spent: (f64, f64)| -> Vec<bool> {
         let spending = Spending([("nih".to_owned(), spent)].into());
         let study = Allowance { name: "study 1234".into(), epsilon, spending };
@@ -135,8 +135,8 @@ async fn remaining_budget_is_withheld_if_a_hidden_project_spends_it() {
         (all.iter().filter_map(Entry::limits).count(), names.join(" "))
     };
     assert_eq!(visible_budgets(EVE).await, (3, "flights own shared".to_owned()));
-    // The project has the member Ada and the datasets `flights` and `toy`. Eve must not see a remaining budget that it
-    // may spend: that of `flights`, or one that is shared with other datasets.
+    // The project has the member Ada and the datasets `flights` and `toy`. Eve must not see a remaining budget that the
+    // project may spend: that of `flights`, or one that is shared with other datasets.
     create(&store, "delays", "").await.unwrap();
     assert_eq!(visible_budgets(EVE).await, (3, "own".to_owned()));
     for viewer in [ADA, "operator/joe", "auditor/kim"] {

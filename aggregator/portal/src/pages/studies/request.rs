@@ -200,7 +200,7 @@ fn fields(draft: &StudyForm, mistakes: &[Mistake]) -> Markup {
         (line(
             "ethics",
             "Approval of an ethics committee",
-            "Its number, if there is one, as in IRB 2026-114. The terms of some datasets ask for it.",
+            "The approval's number, if any, as in IRB 2026-114. The terms of some datasets require an approval.",
             &draft.ethics
         ))
         (operations(&draft.operations, problem("operations")))
@@ -229,7 +229,7 @@ fn commercial(input: &str) -> Markup {
 fn operations(input: &[String], problem: Option<&str>) -> Markup {
     let is_ticked = |name: &str| input.iter().any(|one| one == name);
     let choices = Operation::ALL.map(|kind| (kind.name(), kind.name(), is_ticked(kind.name())));
-    let about = "An SQL query needs query. A model needs training, usually statistics for its columns, and evaluation if it is \
+    let about = "Tick query for SQL queries. For a model, tick training, usually also statistics, and evaluation if the model is \
      measured during training. Comparing groups of people needs fairness, and attributing a fairness gap to agencies \
      needs direction and attribution. Jobs that compute anything else are refused.";
     mark_invalid(

@@ -1,4 +1,4 @@
-//! The job file syntax of a label, with errors that show the valid combinations of keys.
+//! The syntax of `data.label` in a job file, with errors that show the valid combinations of keys.
 
 use std::collections::BTreeMap;
 

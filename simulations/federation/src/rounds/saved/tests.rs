@@ -1,4 +1,5 @@
-//! Tests that a run produces the same evidence if it stops after any round or its files are truncated at any point.
+//! Tests that a resumed run produces the same evidence as an uninterrupted one, whichever round it stopped after, and
+//! even if its saved files are truncated or corrupt.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -46,6 +47,7 @@ fn run(
         conditions: &scenario.conditions,
     };
     let mut saved = SavedRounds::open(save_dir, &setup).unwrap();
+    // Save after every round.
     saved.save_thresholds = (Duration::ZERO, 0);
     let message = saved.describe(scenario.job.training.rounds + 1);
     let mut observe = |entry: &tributary_coordinator::RoundEntry| on_round(entry.round);

@@ -1,12 +1,13 @@
-//! Schedules a scenario's faults by round, as [`super::super::lifecycle`] does by frame.
+//! Schedules a scenario's crashes and restarts in an unmasked simulation, using only round numbers. In contrast,
+//! [`super::super::lifecycle`] also counts the protocol frames that each node sends within a round.
 
 use crate::conditions::Fault;
 
 /// The state of a scenario's scheduled crashes and restarts.
 pub struct Faults {
     all: Vec<ScheduledFault>,
-    /// Time that the job has spent waiting for crashed agencies, counted in rounds. It counts towards their scheduled
-    /// restart.
+    /// Time that the job has spent waiting for crashed agencies, counted in rounds. An agency restarts once
+    /// `round + waited_rounds` reaches its fault's `to_round`.
     waited_rounds: u32,
 }
 

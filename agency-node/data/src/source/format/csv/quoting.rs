@@ -1,5 +1,5 @@
-//! The quoting convention of a CSV file, and the evidence from which registration infers it. A *text* is a quoted cell,
-//! and a *mark* is a quotation mark.
+//! The quoting convention of a CSV file, and the evidence from which the convention is inferred when a dataset is
+//! registered. A *text* is a quoted cell, and a *mark* is a quotation mark.
 //!
 //! A line that opens a text, k lines that look like rows, and a line that closes the text are either one row or k + 2
 //! rows; the bytes alone are ambiguous. RFC 4180 reads them as one row, so no valid row ever changes how another is
@@ -26,7 +26,7 @@ pub enum Quoting {
 }
 
 impl Quoting {
-    /// Returns the style's name in a mapping.
+    /// Returns the value of the `quoting` setting that selects this convention in a dataset's mapping.
     pub fn name(self) -> &'static str {
         match self {
             Self::Standard => "standard",

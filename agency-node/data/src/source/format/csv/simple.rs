@@ -16,7 +16,7 @@ pub(super) struct RowFormat {
     pub(super) line_end: u8,
     /// Number of cells in a row.
     pub(super) width: usize,
-    /// Whether every row must contain a quoted cell.
+    /// Whether a line counts as simple only if it contains a non-empty quoted cell.
     pub(super) quoted: bool,
 }
 
