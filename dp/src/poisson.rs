@@ -12,7 +12,7 @@ const MAX_UNITS_FOR_FULL_WORDS: usize = 1 << 20;
 
 /// Draws a fresh sample from `n` units and returns its indices in ascending order. Each index is included independently
 /// with probability `floor(q 2^64) / 2^64`, hence at most `q`. One 64-bit word is drawn per unit. Above 2^20 units, one
-/// byte is drawn per unit, and the other seven only on a tie.
+/// byte is drawn per unit, and the other seven only if that byte equals the highest byte of `floor(q 2^64)`.
 ///
 /// # Errors
 /// If `q` is outside [0, 1] or `n` exceeds 2^32.

@@ -13,7 +13,8 @@ pub(crate) const NOT_UTF8: &str = "text that is not UTF-8: save the file as UTF-
 pub(crate) const UNCLOSED_QUOTE: &str =
     "a quotation mark (\") is never closed: double it inside a quoted field, or remove it";
 
-/// Advice on declaring the date format. Commands without a mapping replace it with their own advice.
+/// Advice on declaring the date format. Commands without a mapping find this text in an error message and substitute
+/// their own advice.
 pub const DATE_ADVICE: &str = "set the file's date format in the mapping (date = \"DD.MM.YYYY\")";
 
 /// An error reading a table. It must not leave the agency, because line numbers depend on the data.
@@ -170,7 +171,7 @@ pub enum DataError {
         column: String,
     },
     /// A cell is derived from a date that cannot be parsed.
-    #[error("{}column {column:?} is derived from a date that cannot be read: {DATE_ADVICE}; leave it empty if missing", line_prefix(*.line))]
+    #[error("{}column {column:?} is derived from a date that cannot be read: {DATE_ADVICE}; if a date is missing, leave its cell empty", line_prefix(*.line))]
     Date {
         /// Line in the file, 1-based.
         line: u64,
@@ -192,7 +193,7 @@ pub enum DataError {
     /// The table has more rows than the privacy analysis's bound on floating-point rounding error covers.
     #[error(
         "the table has more than {limit} rows; split it into several datasets. To use it only for queries, declare a \
-         count above this limit with --declared-records"
+         record count above {limit} with --declared-records"
     )]
     TooManyRows {
         /// The maximum number of rows.
@@ -263,8 +264,8 @@ impl MappingError {
     }
 }
 
-/// Returns the message prefix that identifies a row. [`DataError::with_file`] replaces it with the name of a record's
-/// file.
+/// Returns the message prefix that identifies a row. [`DataError::with_file`] replaces the prefix with the file's name
+/// if the dataset has one file per record.
 pub(crate) fn line_prefix(line: u64) -> String {
     format!("line {line}: ")
 }

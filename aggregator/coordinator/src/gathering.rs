@@ -14,7 +14,7 @@ pub struct Gathering {
     declared: BTreeMap<String, AgencyDeclaration>,
     /// Whether the job continues another job's model.
     continues_job: bool,
-    /// Caches [`Version::needs_headroom`] for the connected agencies. It is needed several times a second, and
+    /// Caches [`Version::needs_headroom`] for the connected agencies. The result is needed several times a second, and
     /// computing it derives a plan.
     needs_headroom: OnceLock<bool>,
 }

@@ -13,20 +13,21 @@ const STEPS_PER_UNIT: f64 = 1000.0;
 const MIN_NOISE_STEPS: u64 = 10;
 const MAX_NOISE_STEPS: u64 = 1_000_000_000;
 
-/// Relative tolerance for the effect of summation order on a sum of prices. It exceeds the budget ledgers' own
-/// tolerance.
+/// Relative tolerance for the effect of summation order on a sum of prices (the releases' privacy costs in `mu^2` of
+/// Gaussian differential privacy). This tolerance exceeds the budget ledgers' own tolerance.
 const SLACK: f64 = 4e-12;
 
 impl JobPrivacy {
     /// Builds a job whose main releases have the smallest noise that meets a target epsilon, including all other
-    /// releases and deductions. The noise multiplier is rounded up to a multiple of 1/1000, so that it can be written
-    /// into a plan. `main` gives the kind, parameters, count and part; its noise multiplier is ignored.
+    /// releases and the deductions from delta for rounding, sampler error, masking and cryptographic failure. The noise
+    /// multiplier is rounded up to a multiple of 1/1000, so that it can be written into a plan. `main` gives the kind,
+    /// parameters, count and data partition of the main releases; the noise multiplier in those parameters is ignored.
     ///
     /// With [`Accountant::Losses`], the whole job also fits into a new privacy budget (account) of that epsilon and
     /// delta, so that no agency with such a budget refuses it. This takes about 1 % more noise than the target alone at
     /// sampling rates of at least 0.1, and more for small rates and few releases: 5 % for 22 releases at 0.01, and 8 %
-    /// or more at 0.001. All parties compute bit-identical results, because no math library is involved unless the job
-    /// fits no account.
+    /// or more at 0.001. All parties compute bit-identical results, because no math library is involved unless no
+    /// amount of noise makes the job fit such an account.
     ///
     /// # Errors
     /// If a parameter is outside its domain, if the target cannot be met, or if the noise does not fit
@@ -46,7 +47,7 @@ impl JobPrivacy {
         };
         let uncalibrated = UncalibratedReleases { rate: parameters.sampling_rate, count, part };
         let found = account.as_ref().map(|limit| uncalibrated.min_noise_steps(limit, &others));
-        // If the job fits no account, calibrate with Renyi divergence instead.
+        // If there is no account limit, or no amount of noise meets it, calibrate with Renyi divergence instead.
         let (account, steps) = match found.transpose()?.flatten() {
             Some(steps) => (account, steps as f64),
             None => (
@@ -62,8 +63,8 @@ impl JobPrivacy {
             let main = ReleaseSeries { kind: kind.to_owned(), release, count, part };
             Ok(Self { others: others.clone(), main, delta, accountant })
         };
-        // The search above assumed continuous noise and no deductions from delta, which cost a little extra. Raise the
-        // noise multiplier until the real job meets the target.
+        // The search above assumed continuous noise and the whole of delta. Discrete noise and the deductions from
+        // delta both raise epsilon a little. Raise the noise multiplier until the real job meets the target.
         let (mut steps, mut stride) = (steps, 1.0);
         loop {
             let candidate = job(steps / STEPS_PER_UNIT)?;
@@ -125,7 +126,8 @@ impl UncalibratedReleases {
             let noise = SampledNoise { sampling_rate: rate, noise_multiplier };
             Ok(limit.price(&noise, count)?.total_for(count) * (1.0 + SLACK) <= available_budget)
         };
-        // Initial estimate: the loss of a subsampled release has approximately the variance q^2 (exp(1/z^2) - 1).
+        // Initial estimate: the privacy loss of a release with sampling rate q and noise multiplier z has approximately
+        // the variance q^2 (exp(1/z^2) - 1).
         let variance = available_budget / (f64::from(count) * rate * rate);
         let estimate = (STEPS_PER_UNIT / ln_1p(variance).sqrt())
             .clamp(MIN_NOISE_STEPS as f64, MAX_NOISE_STEPS as f64) as u64;

@@ -102,14 +102,14 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     let grants = collect(&mut server, ready);
     assert_eq!(server.phase(), ServerPhase::Uploading);
 
-    // R3. The grant lists the nodes that may upload (P2), and each node masks its vector against them. The aggregator
-    // lets four nodes upload at a time. When a node's turn comes, its state machine asks the caller to charge the
-    // privacy budget.
+    // R3. The grant lists the nodes that may upload (the set P2 in `PROTOCOL.md`), and each node adds one pairwise mask
+    // for each other node in that set. The aggregator lets four nodes upload at a time. When a node's turn comes, its
+    // state machine asks the caller to charge the privacy budget.
     let charges = deliver(&mut nodes, grants);
     assert_eq!(charges.len(), 4);
 
-    // One agency now loses its connection permanently. All other nodes have masked against it, so those masks remain
-    // in their vectors.
+    // One agency now loses its connection permanently. Each other node has added a pairwise mask shared with that
+    // agency, and those masks will not cancel in the sum.
     let mut uploads = Vec::new();
     for (node, output) in charges {
         assert!(matches!(output, NodeOutput::ChargeNeeded { .. }));
@@ -143,8 +143,8 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     assert_eq!(server.waiting_for(), NodeSet::from_nodes(5, [DROPOUT]));
     let manifests = server.drop_node(DROPOUT);
 
-    // R4. The aggregator fixes the survivors U. Every survivor checks them and
-    // signs this one manifest; it will never sign another in this context.
+    // R4. The aggregator fixes the survivors U. Every survivor checks and signs this list, the survivor manifest; it
+    // will never sign another in this context.
     let survivors = NodeSet::from_nodes(5, [0, 1, 2, 4].map(NodeIndex));
     assert_eq!(server.survivors(), Some(&survivors));
     let acknowledgements = deliver(&mut nodes, manifests);
@@ -178,8 +178,8 @@ fn five_nodes_complete_a_round_with_one_dropout() {
         .unwrap();
     assert_eq!(sum, plain_sum(&vectors, &survivors));
 
-    // R6. Every survivor gets the sum and computes the new state from it - here simply
-    // its hash. The aggregator does the same.
+    // R6. Every survivor gets the sum and computes the new state from it. In this test, the state is simply the hash of
+    // the sum. The aggregator does the same.
     let state = state_of(&sum);
     assert!(server.provide_state(state).is_empty());
     let mut attestations = Vec::new();

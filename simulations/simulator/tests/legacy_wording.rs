@@ -1,7 +1,7 @@
 //! Tests that a job with manifest version 12 keeps the legacy wording of its documents.
 //!
 //! `manifest-12/` holds the evidence and documents of a toy job with a fairness gate. They were written before the
-//! standard wording existed. Never regenerate them.
+//! current wording (`Wording::Standard`) existed. Never regenerate them.
 
 use std::path::{Path, PathBuf};
 

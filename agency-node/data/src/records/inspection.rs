@@ -82,6 +82,7 @@ impl Records {
         let inputs = self.input_keys(numeric_columns);
         let is_input = |name: &str| inputs.contains(&column_key(name));
         // An invalid JSON line does not affect the survey of the other lines.
+        // Ignore the defect if the table has no header, as in JSON Lines.
         let first_defect = first_defect.filter(|_| table.names().is_some());
         let found = survey.map(|survey| match first_defect {
             Some(error) => Err(with_path(error)),

@@ -16,7 +16,7 @@ use crate::policy;
 pub(super) struct ApprovalSet {
     /// The approvers' names, formatted for display.
     pub(super) names: String,
-    /// The time at which too few approvals remain valid, in RFC 3339 format.
+    /// The earliest expiry time among these approvals, in RFC 3339 format.
     pub(super) expires: String,
     /// The approved version of the dataset, or [`ANY_VERSION`].
     pub(super) dataset_version: String,

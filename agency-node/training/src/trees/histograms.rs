@@ -42,7 +42,7 @@ struct Stage {
 /// Clipped derivatives of a block of records, in fixed point.
 struct Block {
     rows: Vec<u32>,
-    /// `[rows][2 * outputs]`: each record's contribution to a leaf of the complete tree.
+    /// `[rows][2 * outputs]`: each record's contribution to a leaf of the tree in `completed_splits`.
     derivatives: Vec<i64>,
     /// `[rows][width]`: each record's contribution to a bucket. Empty for a model with one output, which uses
     /// `derivatives` instead.

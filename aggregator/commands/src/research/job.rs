@@ -33,11 +33,12 @@ pub enum JobCommand {
         #[command(flatten)]
         options: Box<JobOptions>,
         /// Write the job for this study (its hash, or a prefix of it), within its agencies, columns and remaining
-        /// epsilon. By default the job names no study but keeps within the epsilon of your newest study; `none`
-        /// disables that.
+        /// epsilon. By default the job names no study but keeps within the epsilon of your newest open study that
+        /// allows training on the dataset; `--study none` ignores your studies.
         #[arg(long)]
         study: Option<String>,
-        /// Write the job for this project and its agencies, or `none`. Default: your only project that has the dataset.
+        /// Write the job for this project and its agencies; `--project none` selects no project. Default: your only
+        /// project that has the dataset.
         #[arg(long)]
         project: Option<String>,
     },
@@ -63,7 +64,8 @@ pub enum JobCommand {
         /// study`.
         #[arg(long)]
         study: Option<String>,
-        /// The job's project, or `none`. Default: the project in the file, or your only matching project.
+        /// The job's project; `--project none` selects no project. Default: the project of the job file, of the study
+        /// or of --from-job, or else your only project that has the job's dataset and agencies.
         #[arg(long)]
         project: Option<String>,
     },

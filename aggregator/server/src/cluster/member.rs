@@ -1,4 +1,5 @@
-//! A cluster member: renews its lease, accepts relayed sessions, and listens for agencies only while it may own jobs.
+//! A cluster member: renews its lease, accepts relayed sessions, and listens for agencies only while its lease is
+//! valid. The lease is a time-limited entry in the database that entitles a process to own jobs.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ pub(crate) struct Member {
     pub(crate) relay: Option<Relay>,
     listener: Option<TcpListener>,
     process: Process,
-    /// Dedicated connections, so that jobs cannot delay a lease renewal.
+    /// Dedicated database connections, so that jobs cannot delay a lease renewal.
     store: Store,
     lease: JoinHandle<anyhow::Result<()>>,
 }

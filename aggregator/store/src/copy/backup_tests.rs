@@ -31,7 +31,7 @@ async fn append_audit_line(store: &Store, number: u64, line: &str) {
     store.append_audit_entry(None, |_| Ok((number, line.to_owned()))).await.unwrap();
 }
 
-/// Attaches a folder as the object store, with 16-byte objects.
+/// Attaches a folder as the object store, with a `piece_size` that results in 16-byte objects.
 async fn with_folder(store: Store, folder: &Path) -> Store {
     Store { piece_size: 2, ..store }.with_objects(Objects::folder(folder.join("o"))).await.unwrap()
 }

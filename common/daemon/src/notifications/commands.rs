@@ -117,7 +117,7 @@ pub(super) async fn send_test_notifications(
     let chosen: Vec<_> =
         targets.iter().filter(|one| name.is_none_or(|wanted| one.name == wanted)).collect();
     let names: Vec<_> = targets.iter().map(|target| target.name.as_str()).collect();
-    ensure!(!chosen.is_empty(), "no target has that name; there are {}", names.join(", "));
+    ensure!(!chosen.is_empty(), "no target has that name; the targets are {}", names.join(", "));
     let mut failed = Vec::new();
     for target in chosen {
         let (notices, success_text) = if target.is_log_copy() {

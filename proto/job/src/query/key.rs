@@ -34,7 +34,7 @@ pub enum Key {
         first: i64,
         /// Number of bands.
         count: u32,
-        /// Band k is labelled k times this factor.
+        /// The label of band k is the number `k * times`.
         times: f64,
     },
 }

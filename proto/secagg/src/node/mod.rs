@@ -51,6 +51,7 @@ pub(crate) struct Attempt {
 }
 
 impl Attempt {
+    /// Builds the output that asks the caller to send `message`.
     fn send(message: impl Into<NodeMessage>) -> NodeOutput {
         NodeOutput::Send(message.into())
     }

@@ -4,12 +4,12 @@
 
 use tributary_training::survival::follow_up::Intervals;
 
-/// An estimate of the probability of the event by some time.
+/// An estimate of the probability that the event occurs by a given time, the horizon.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct EventRate {
     pub(super) rate: f64,
     /// The effective sample size: the number of records still at risk divided by the survival probability (Peto et al.
-    /// 1977). It is 0 if every survivor was censored early, in which case the rate is uninformative.
+    /// 1977). It is 0 if every survivor was censored before the horizon, in which case the rate is uninformative.
     pub(super) effective_records: f64,
 }
 

@@ -1,7 +1,7 @@
 //! Cut points: the numbers or times at which a query's treatment of a column changes.
 //!
-//! They are found by bisection with the query's own functions rather than calculated, so they are exact to the last
-//! bit.
+//! They are found by bisection over the functions that evaluate the query, rather than by a formula such as
+//! `band * width`, so they are exact to the last bit.
 
 use std::ops::Range;
 

@@ -7,8 +7,8 @@
 //!
 //! **The sensitivity is the same as with per-row rounding.** For every `u` and any sum `others` of the other rows,
 //! `floor(others + value + u) - floor(others + u)` is the floor or the ceiling of the row's value, as with
-//! [`Grid::round`]. With `steps` grid steps per unit, this difference lies in `[-steps, steps]`; it is 0 if the row
-//! adds nothing, and `steps` if the row adds 1 to a count. The privacy argument for the exact integer encoding
+//! [`Grid::round`]. If the value 1 equals `steps` grid steps, this difference lies in `[-steps, steps]`; it is 0 if the
+//! row adds nothing, and `steps` if the row adds 1 to a count. The privacy argument for the exact integer encoding
 //! therefore holds unchanged, conditioned on all `u`. The result is unbiased, and its variance is that of a single
 //! rounding.
 
@@ -235,7 +235,7 @@ mod tests {
             coarser in 0..=48_u32,
             random: u64,
         ) {
-            // This grid has 2^(48 - coarser) steps per unit.
+            // On this grid, the value 1 equals 2^(48 - coarser) steps.
             let grid = Grid::finest(1 << (14 + coarser));
             let exact = value as f64 / FIXED_POINT_SCALE as f64 * grid.steps() as f64;
             let added = round_to_grid(others + i128::from(value), grid, random) - round_to_grid(others, grid, random);

@@ -24,7 +24,8 @@ pub(super) struct ColumnCheck<'a> {
 /// The columns that a dataset's mapping derives, each with its source columns in the table.
 pub type DerivedColumns = BTreeMap<String, Vec<String>>;
 
-/// Extends a card so that columns derived from hidden columns are hidden too, unless the card lists them.
+/// Extends a card so that columns derived from hidden columns are hidden too, except for derived columns that have
+/// their own entry on the card.
 pub fn with_derived_columns(card: CardLookup, derived: Option<&DerivedColumns>) -> CardLookup {
     let Some(derived) = derived.filter(|derived| !derived.is_empty()) else { return card };
     card.map(|found| found.map(|card| hide_derived_columns(card, derived)))
@@ -57,7 +58,7 @@ pub fn unshown_columns(
 }
 
 impl ColumnCheck<'_> {
-    /// Returns the job's columns that the card hides, or none if the card is unreadable.
+    /// Returns the job's columns that the card hides. The list is empty if the card is unreadable.
     pub(super) fn hidden_names(self) -> Vec<String> {
         let Ok(Some(card)) = self.card else { return Vec::new() };
         // Fast path: most cards hide nothing, and this runs before every round.

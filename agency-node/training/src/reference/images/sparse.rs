@@ -1,7 +1,7 @@
 //! Products with a sparse matrix, for the gradients of a convolution.
 //!
-//! Compiled for several instruction sets, one of which is chosen at run time. The order of additions follows from the
-//! matrix alone.
+//! Compiled for several instruction sets, one of which is chosen at run time. The order of additions depends only on
+//! the sparse matrix, not on the instruction set.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};

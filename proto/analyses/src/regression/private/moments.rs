@@ -8,7 +8,8 @@ use crate::regression::spec::{Factor, Family};
 use crate::regression::time_grid::TimeGrid;
 use crate::{Contribution, RoundProgram, Unit};
 
-/// The vector indices of the counts of usable and unusable privacy units. The blocks of [`Layout`] follow.
+/// The vector indices of the counts of usable and unusable privacy units. A unit is usable if `Design::read` accepts at
+/// least one of its rows. The blocks of [`Layout`] follow the two counts.
 const USABLE: usize = 0;
 const UNUSABLE: usize = 1;
 
@@ -77,7 +78,7 @@ impl Layout {
     }
 }
 
-/// Returns the first two Chebyshev polynomials of a number's position in its range.
+/// Returns the Chebyshev polynomials `[x, 2 x^2 - 1]`, where `x` is `value` mapped from its public range to `[-1, 1]`.
 fn encode_number(reader: &Reader, value: f64) -> [f64; 2] {
     let (middle, radius) = reader.middle_and_radius();
     let position = ((value - middle) / radius).clamp(-1.0, 1.0);
@@ -97,7 +98,7 @@ fn row_bound(design: &Design) -> f64 {
     f64::from(design.records_per_person.unwrap_or(1).clamp(1, MAX_COUNTED_ROWS))
 }
 
-/// The round in which a unit sends the mean of its rows' values.
+/// The first round, to which each privacy unit contributes the mean of its usable rows' encoded values.
 pub(super) struct MomentRound {
     pub design: Design,
     pub layout: Layout,
@@ -175,7 +176,8 @@ impl RoundProgram for TimeRound {
 }
 
 impl Moments {
-    /// Decodes the first round. Variances and shares are at least as large as their noise.
+    /// Decodes the first round. `noise` is the standard deviation of the noise in each of `values`. Estimated variances
+    /// and shares are raised to a floor, the standard deviation of the noise in a mean over the units.
     pub fn decode(design: &Design, values: &[f64], noise: f64) -> Self {
         let layout = Layout::new(design);
         let units = (values[USABLE] * layout.norm).max(1.0);
@@ -256,7 +258,8 @@ impl Moments {
         }
     }
 
-    /// Returns the mean of the product of two terms if the inputs were independent, as its numeric and categorical parts.
+    /// Returns the mean of the product of two terms if the inputs were independent, as two factors: that of the numeric
+    /// inputs and that of the categorical inputs.
     fn product_mean(&self, left: &[Factor], right: &[Factor]) -> (f64, f64) {
         let (mut numeric, mut categorical) = (1.0, 1.0);
         let only_right =
@@ -344,7 +347,8 @@ pub(super) struct TermMoments {
     pub means: Vec<f64>,
     /// The second moments: the means of the terms' pairwise products.
     pub second: Matrix,
-    /// For terms with the same indicators, the mean of their product among the rows that have these levels; 0 elsewhere.
+    /// For terms with the same indicators, the mean of their product among the rows that have these levels; 0
+    /// elsewhere. `newton.rs` adds a multiple of this matrix to the information matrix as a ridge.
     pub ridge: Matrix,
     /// Like `ridge`, but binary numeric inputs count as indicators too.
     pub cell_products: Matrix,

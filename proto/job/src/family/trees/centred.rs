@@ -2,10 +2,10 @@
 //! of its leaves.
 //!
 //! Each tree level has one split, whose feature is `2 (right - share)`. `right` is 1 if the record takes the right
-//! branch and 0 otherwise, and `share` is the estimated fraction of records that do. Each pair of levels has the
-//! product of their features. Without centring, the sum of an unbalanced split would mostly repeat the mean gradient
-//! and use up the clip norm; here one intercept per output carries the mean. Features are scaled so that their expected
-//! squared norm over all trees is 1.
+//! branch and 0 otherwise, and `share` is the estimated fraction of records that take the right branch. Each pair of
+//! levels has a further feature, the product of the two levels' features. Without centring, the sum of an unbalanced
+//! split would mostly repeat the mean gradient and use up the clip norm; here one intercept per output carries the
+//! mean. Features are scaled so that their expected squared norm over all trees is 1.
 //!
 //! The sum is indexed as `[tree][feature][output]`, followed by the intercepts `[output]`. Only `+ - * / sqrt` on f64
 //! are used, in a fixed order, so all parties compute bit-identical results.
@@ -13,11 +13,11 @@
 use super::contrasts::LeafContrast;
 use super::forest::{Forest, Split};
 
-/// Share of the squared norm that the intercept takes.
+/// The intercept feature's share of the expected squared norm of all features.
 const INTERCEPT_SHARE: f64 = 0.03;
 
-/// Factor that shrinks the noisy estimate of each split's right-branch fraction towards one half. It also bounds a
-/// feature by 1.9.
+/// Factor that shrinks the noisy estimate of each split's right-branch fraction towards one half. The fraction then
+/// lies in `[0.05, 0.95]`, so an unscaled split feature is at most 1.9 in magnitude.
 const SHARE_SHRINKAGE: f64 = 0.9;
 
 /// The features of the next round's candidate trees.

@@ -54,10 +54,12 @@ const MAX_TREES: u32 = 100_000;
 /// Maximum number of candidates per round.
 const MAX_CANDIDATES: u32 = 256;
 
-/// Number of splits used for fairness attribution. With more, noise would dominate their outer products.
+/// Maximum number of splits used for fairness attribution. With more, noise would dominate the outer products of the
+/// split indicators.
 const MAX_ATTRIBUTION_SPLITS: usize = 80;
 
-/// Largest gradient that greedy trees leave unclipped. For a numeric label it is an error of 16 standard deviations.
+/// Largest gradient that greedy trees leave unclipped. For a numeric label, this gradient corresponds to a prediction
+/// error of 16 standard deviations of the label.
 const MAX_GREEDY_GRADIENT: f64 = 4.0;
 
 /// Gradient-boosted trees for tables (Friedman 2001, "Greedy function approximation"). Each level of a tree has one
@@ -122,8 +124,8 @@ impl Trees {
         }
     }
 
-    /// Returns the factor from a record's squared gradient to the squared norm of its contribution; an average for
-    /// centred trees.
+    /// Returns the squared norm of a record's contribution to the round's vector, divided by the record's squared
+    /// gradient. With method `centred` this ratio varies between records, and its expected value is returned.
     #[must_use]
     pub fn squared_norm_factor(&self) -> f64 {
         let per_tree: f64 = match self.sum_kind() {
@@ -203,7 +205,7 @@ impl Family for Trees {
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
         super::check_no_text(data, self.name(), "columns")?;
-        let problem = "does not match data.features; leave it out";
+        let problem = "does not match data.features; leave out model.columns";
         require(self.columns == Self::column_cardinalities(data), "model.columns", problem)?;
         match (&data.label.duration, self.intervals.is_empty()) {
             (Some(_), true) => {
@@ -220,6 +222,7 @@ impl Family for Trees {
         }
     }
 
+    /// Trees support times to an event, whether or not this job predicts them.
     fn is_time_to_event(&self) -> bool {
         true
     }

@@ -24,7 +24,7 @@ pub struct SpooledState {
     /// Number of rounds applied so far.
     pub completed: u32,
     outline: ModelState,
-    /// Length of each vector.
+    /// Number of model parameters, which is the number of floats in each of `vectors`.
     parameters: usize,
     /// The bytes of [`ModelState::vectors_mut`].
     vectors: Vec<Blob>,
@@ -150,7 +150,7 @@ impl Job {
         Ok(next)
     }
 
-    /// Applies a training round's sum chunk by chunk. The caller updates the hash and the round count.
+    /// Applies a training round's sum chunk by chunk. The caller must update the result's `hash` and `completed`.
     fn apply_training_in_chunks(
         &self,
         state: &SpooledState,
@@ -176,6 +176,7 @@ impl Job {
             }
         }
         let mut outline = state.outline.clone();
+        // The outline's vectors are empty, so this step updates only the rest of the state.
         training::step(&round, None, &mut outline);
         let last = sum.pieces().next_back().map(|last| operation.from_lanes(&last));
         training::adapt_clip(&Round { sum: &last.unwrap_or_default(), ..round }, &mut outline);

@@ -47,7 +47,7 @@ impl Fairness {
         }
     }
 
-    /// Returns a multiple-testing warning; `None` if there were no earlier jobs.
+    /// Returns a multiple-testing warning; `None` if no earlier job had a fairness gate for the same dataset and label.
     #[must_use]
     pub fn earlier_jobs_warning(&self, wording: Wording) -> Option<String> {
         let jobs = match self.earlier {

@@ -95,7 +95,7 @@ pub(super) fn pool(step: &Pool, scope: &Scope<'_>) -> ShapeResult {
         let others = [&step.size, &step.stride, &step.padding];
         if others.iter().any(|list| !list.is_empty()) || step.ceil || step.without_padding {
             return Err(
-                "`to` (adaptive pooling) cannot be combined with window settings: leave one of them out"
+                "`to` (adaptive pooling) cannot be combined with window settings: leave out either `to` or all of `size`, `stride`, `padding`, `ceil` and `without_padding`"
                     .to_owned(),
             );
         }
@@ -139,7 +139,7 @@ fn pooled_size(input_size: u64, [size, stride, padding]: [u64; 3], ceil: bool) -
 pub(super) fn resize(step: &Resize, scope: &Scope<'_>) -> ShapeResult {
     let (batch_and_channels, _) = split_spatial(scope.shape(step.x)?, step.to.len())?;
     if step.align_corners && step.f == Interpolation::Nearest {
-        return Err("`align_corners` is not for `nearest`: leave it out".to_owned());
+        return Err("`align_corners` is not for `nearest`: leave out `align_corners`".to_owned());
     }
     if step.f == Interpolation::Cubic && step.to.len() != 2 {
         return Err("`cubic` is for two dimensions: use `linear`".to_owned());

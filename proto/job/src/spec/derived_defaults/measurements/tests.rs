@@ -90,7 +90,7 @@ fn defaults_fit_unusual_targets_models_and_tables() {
         (evaluated.replace("\"record\"", "\"record-local\""), 1000),
         (evaluated.replace("min_survivors = 4", "min_survivors = 4\nmax_attempts = 16"), 1000),
         (trees.replace("epsilon = 2.0", "epsilon = 0.1"), 1000),
-        // Measurements take a sample of tables above 2^20 records.
+        // If a table has more than 2^20 records, statistics and evaluation rounds use a sample of them.
         (job_toml(2.0, EVALUATION), 1_060_000),
         (job_toml(0.3, EVALUATION_EVERY_ROUND), 1_300_000),
         (evaluated.clone(), 20_000_000),
