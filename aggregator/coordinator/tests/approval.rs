@@ -1,4 +1,4 @@
-//! Tests of agencies that defer a job for an approval or their operating hours.
+//! Tests of agencies that defer a job until a data steward approves it or until their operating hours begin.
 
 use crate::common;
 

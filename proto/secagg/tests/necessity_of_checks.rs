@@ -39,8 +39,8 @@ fn commit_of(tap: &Tap, node: u16) -> RoundCommit {
 }
 
 /// A node reveals one kind of share per peer and context. In an honest round, all nodes reveal shares of the victim's
-/// self seed. If four nodes then also answered as if the victim had dropped out, they would reveal its escrow seed and
-/// thus its pairwise masks, and its upload could be unmasked.
+/// self seed. If four nodes then also answered as if the victim had dropped out, they would reveal the victim's escrow
+/// seed and thus its pairwise masks, and the victim's upload could be unmasked.
 #[test]
 fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
     let mut cluster = cluster();

@@ -1,4 +1,4 @@
-//! The statistical tests and confidence bounds behind the verdicts.
+//! The statistical tests and confidence bounds behind the privacy audit's verdicts.
 //!
 //! Distribution functions come from `statrs`.
 

@@ -31,7 +31,7 @@ delta = 1e-6
 [model]
 "#;
 
-/// Returns two plans of a job for agencies of 10,000 records: the default, and one that budgets for dropouts and
+/// Returns two plans of a job for agencies of 10,000 records each: the default, and one that budgets for dropouts and
 /// retries in advance, as manifest version 12 did.
 fn plans(sections: &str, agencies: usize) -> [Plan; 2] {
     let names: Vec<String> = (0..agencies).map(|i| format!("a{i}")).collect();
@@ -46,7 +46,7 @@ fn plans(sections: &str, agencies: usize) -> [Plan; 2] {
 }
 
 /// Checks the plan's epsilons with dp-accounting. Also checks that an attempt whose noise is calibrated for the minimum
-/// number of survivors (`u_min`) stays within them.
+/// number of survivors (`u_min`) does not exceed those epsilons.
 fn check_with_another_accountant(plan: &Plan) {
     let Some(python) = python() else { return };
     let recomputed = |privacy: &JobPrivacy| {

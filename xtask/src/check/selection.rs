@@ -138,8 +138,8 @@ mod tests {
 
     use super::*;
 
-    /// Selects tests in a mock workspace. There, `program` uses `sim`, which uses `job`, which uses `dp`. Only the
-    /// tests of `store` use `job`, and `server` uses `store`.
+    /// Selects tests in a mock workspace. There, `program` uses `sim`, which uses `job`, which uses `dp`. `store` has
+    /// `job` as a dev-dependency, and `server` uses `store`.
     fn select(changed: &[&str], readers: &[&str]) -> Selection {
         let package = |name: &str, folder: &str, dependency: &str, kind: Option<&str>| {
             let dependencies = [json!({ "name": dependency, "kind": kind })];

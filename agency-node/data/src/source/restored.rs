@@ -1,9 +1,9 @@
 //! Reads text cells according to the type that their column had when the dataset was registered.
 //!
 //! Programs such as pandas change the notation of a whole column because of one cell: `50` becomes `50.0` when a value
-//! is missing. This module reverses the changes that are evident from the cell itself. Its result depends only on the
-//! cell and the stored type. It must never consult other rows, because one row could then change the value of all
-//! others, which would break the sensitivity bound.
+//! is missing. This module reverses the changes that are evident from the cell itself. A cell's restored value depends
+//! only on the cell and the stored type. The module must never consult other rows, because one row could then change
+//! the value of all others, which would break the sensitivity bound.
 
 use tributary_value::calendar::{Moment, Pattern};
 use tributary_value::number::{parse_with_decimal_comma, parse_with_decimal_point};
@@ -39,7 +39,7 @@ impl TypeRestoringTable {
                 } else if let Some(number) = parse_integer_with_zero_fraction(text) {
                     row.set_integer(at, number);
                 } else if let Some(number) = unambiguous_comma_number(text) {
-                    // The text stays, because a job may list it as a category.
+                    // The cell keeps its original text as well, because a job may list that text as a category.
                     row.override_number(at, Number::Finite(number));
                 }
             }
@@ -57,7 +57,8 @@ pub(super) fn parse_integer_with_zero_fraction(text: &[u8]) -> Option<i64> {
     std::str::from_utf8(integer_part).ok().filter(|_| is_zero)?.parse().ok()
 }
 
-/// The value of a text that is a number only with a decimal comma: `12,5` or `1.234.567`, but not `1,234`.
+/// The value of a text that parses as a number only in the notation with a decimal comma and points as thousands
+/// separators: `12,5` or `1.234.567`, but not `1,234`.
 fn unambiguous_comma_number(text: &[u8]) -> Option<f64> {
     let points = || text.iter().filter(|byte| **byte == b'.').count();
     if text.is_ascii() && !text.contains(&b',') && points() < 2 {

@@ -28,7 +28,7 @@ struct SuiteConfig<'a> {
     make: MakeTrainer<'a>,
     models: &'a [Model],
     /// Whether records and multi-record privacy units share one code path, so that a one-record unit gives
-    /// bit-identical results to the same record in a batch without unit lengths.
+    /// bit-identical results to the same record in a batch that is not grouped into units.
     single_path: bool,
     /// The type of the labels.
     label_kind: LabelKind,

@@ -16,7 +16,7 @@ use crate::numerics::mlp::LinearShape;
 pub(super) const WIDTH: usize = 8;
 /// Number of strips that are processed together, chosen with `ROWS` to fit the L1 cache.
 const CHUNK: usize = 4;
-/// Number of rows that are processed together.
+/// Number of microbatch rows (records) that are processed together.
 const ROWS: usize = 64;
 
 /// The f64 values of `WIDTH` adjacent inputs.
@@ -84,8 +84,8 @@ impl LayerSum {
 }
 
 impl SumPartition<'_> {
-    /// Adds `weighted^T inputs` over the first `rows` rows: `weighted` has the output gradients times the
-    /// records' weights, `[rows, outputs]`, and `inputs` is `[rows, inputs]`.
+    /// Adds `weighted^T inputs` over the first `rows` rows: `weighted` has the output gradients times the records' clip
+    /// factors, `[rows, outputs]`, and `inputs` is `[rows, inputs]`.
     pub(super) fn add(
         &mut self,
         inputs: &Panels<f32>,
@@ -269,7 +269,7 @@ mod tests {
                     }
                 }
                 let (mut left, mut right) = (Panels::new(140, inputs), Panels::new(140, outputs));
-                // Rows beyond the last must not matter.
+                // The buffer's rows after the first `rows` keep these NaNs, which must not affect the sum.
                 left.fill(&vec![f32::NAN; 140 * inputs]);
                 left.fill(&a);
                 right.fill(&g);

@@ -1,4 +1,4 @@
-//! Opens a job's model in the transformers trainer, in one process or in one for each GPU.
+//! Opens a job's model in the transformers trainer, which runs as a single process or as one process per GPU.
 
 use std::num::NonZeroUsize;
 use std::path::Path;
@@ -125,7 +125,7 @@ pub fn open(
     network: &Network,
 ) -> Result<(SplitTrainer<RemoteTrainer>, TrainerStatus), String> {
     // Without adapted layers, the frozen base model's outputs are cached. Use one process, so that the node can fill
-    // the cache in table order, which keeps timing independent of the rounds' secret samples.
+    // the cache in table order, which keeps a round's duration from revealing which records were sampled.
     let has_cache = network.adapters.as_ref().is_some_and(|request| request.maps.is_empty());
     let processes = if has_cache { Some(NonZeroUsize::MIN) } else { processes };
     let threads_per_process =

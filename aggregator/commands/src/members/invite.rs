@@ -77,7 +77,7 @@ impl Invite {
             if !self.again
                 && existing_token.is_some_and(|token| token.check_expiry(SystemTime::now()).is_ok())
             {
-                println!("{} is kept; --again writes a new one", path.display());
+                println!("{} is kept because it has not expired; --again writes a new one", path.display());
                 continue;
             }
             let command = match member {
@@ -133,7 +133,7 @@ impl Invite {
             ensure!(names.insert(name), "{name} is named twice");
             members.push((member, self.out.join(format!("{name}.invitation"))));
         }
-        ensure!(!members.is_empty(), "the file names no agency");
+        ensure!(!members.is_empty(), "the --from file names no agency");
         Ok(members)
     }
 }
@@ -169,7 +169,7 @@ impl ShowRoster {
             println!("{:<20} {}", agency.as_str(), VerifyingKey(*key).fingerprint());
         }
         println!(
-            "Every node must show this fingerprint. Agencies must confirm it with each other: your confirmation is not enough."
+            "Every node must show this fingerprint. Agencies must confirm it with each other: confirming it only with the central team is not enough."
         );
         println!("{}", RosterFingerprint::new(&roster));
         Ok(())

@@ -99,7 +99,7 @@ pub fn cluster_warnings(processes: &[Process]) -> Vec<String> {
         }
         if *release_key != oldest.release_key {
             warnings.push(format!(
-                "{name} and {oldest_name} differ in release-key.pem: copy the key whose fingerprint was published to both"
+                "{name} and {oldest_name} differ in release-key.pem: give both processes the key whose fingerprint was published"
             ));
         }
     }

@@ -8,7 +8,7 @@ use crate::studies::StudyStatus;
 
 impl PreparedQuery {
     /// Prepares a job's query again, or returns `None` for a training job. `study` is the job's study. No agencies are
-    /// added, because checking their cards would require the SQL text.
+    /// added, because checking a new agency's dataset card against the query would require the SQL text.
     pub fn from_earlier_job(
         spec: &JobSpec,
         catalogue: &[Entry],

@@ -116,7 +116,7 @@ fn settings(
     let code = Field {
         name: "code",
         label: "Confirmation code",
-        hint: "It is valid for a day.",
+        hint: "The code is valid for a day.",
         value: "",
     };
     let address = Field {

@@ -1,7 +1,8 @@
-//! Project membership of agencies. Until an agency joins, it receives only the charter (the project's terms), and no
-//! studies or jobs.
+//! Project membership of agencies. Until an agency joins, it receives only the charter (the project's terms), and none
+//! of the project's studies or jobs.
 //!
-//! Only replies in the current session count, because the agency may have left while disconnected.
+//! Only the agency's replies to a charter in its current session count, because the agency may have left the project
+//! while disconnected.
 
 use std::collections::HashMap;
 

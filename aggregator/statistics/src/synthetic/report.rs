@@ -126,7 +126,7 @@ pub(super) fn plan(marginals: &Marginals, forecast: &Forecast) -> Report {
     ];
     let section = Section::new("Expected precision")
         .facts(facts)
-        .paragraph("Combinations of values with fewer rows than the noise are not reproduced.");
+        .paragraph("Combinations of values with fewer rows than this standard deviation are not reproduced.");
     Report {
         sections: vec![section.paragraph(NOTICE)],
         json: fields(

@@ -1,6 +1,7 @@
 //! Events that must appear exactly once in the audit log, whichever process detects them first.
 //!
-//! Entries are opaque to this module. In table and column names, `noted` means "written to the audit log".
+//! This module does not interpret the contents of audit log entries. In table and column names, `noted` means "written
+//! to the audit log".
 
 use std::collections::BTreeSet;
 
@@ -33,7 +34,7 @@ pub enum PendingEvent {
     StudyEnd([u8; 32], i64),
 }
 
-/// An agency's answer to a study that is not in the audit log yet.
+/// An agency's answer to a study, before that answer is written to the audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnloggedAnswer {
     /// The study's hash.

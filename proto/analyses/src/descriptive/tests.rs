@@ -1,4 +1,4 @@
-//! Tests of what records add to the descriptive analyses.
+//! Tests of each record's contribution to the sums of the descriptive analyses.
 
 use super::*;
 use crate::{Method, Sensitivity, Table, Variable, sum_units};

@@ -14,7 +14,7 @@ pub struct Counts {
     pub columns: Vec<BinnedColumn>,
     /// The tables of one, two and three columns.
     pub tables: Vec<CountTable>,
-    /// The relative numbers of persons with one row, two rows and so on. Empty if each unit is one row.
+    /// The relative numbers of persons with one row, two rows and so on. Empty if each privacy unit is one row.
     pub person_sizes: Vec<f64>,
 }
 
@@ -22,7 +22,8 @@ pub struct Counts {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BinnedColumn {
-    /// The decimal places of its numbers; `None` for categories and for more than [`MAX_DECIMALS`](super::MAX_DECIMALS).
+    /// The number of decimal places in the column's values; `None` for categories and for more than
+    /// [`MAX_DECIMALS`](super::MAX_DECIMALS).
     pub decimals: Option<u8>,
     /// The cells of each bin. Every bin has at least one.
     pub bins: Vec<Vec<WeightedCell>>,
@@ -34,7 +35,7 @@ pub struct BinnedColumn {
 pub struct WeightedCell {
     /// The values that the cell represents.
     pub value: CellValue,
-    /// Its positive weight within the bin.
+    /// The cell's weight relative to the other cells of its bin; always positive.
     pub weight: f64,
 }
 

@@ -9,8 +9,8 @@ use super::bins::Bins;
 /// Number of probability groups for the calibration error.
 const CALIBRATION_GROUPS: usize = 20;
 
-/// A sum of `2 bins + 1` values, in records. A language model has a single bin of wrong and correct tokens, counted in
-/// windows.
+/// An evaluation sum: two record counts per bin (`low` and `high`), followed by the total loss divided by `LOSS_CAP`. A
+/// language model has a single bin of wrong and correct tokens, counted in units of one full context window.
 pub(super) struct Counts<'a> {
     /// Negatives per bin, or wrong predictions for a multiclass model.
     low: &'a [f64],
@@ -37,8 +37,9 @@ impl<'a> Counts<'a> {
         Some(Self { low, high, loss, bins, records })
     }
 
-    /// Whether the record count exceeds noise of standard deviation `sigma` per value, and the loss is plausible for
-    /// that count. Other sums must be discarded: after clamping they could look like the best result.
+    /// Whether the record count is at least three standard deviations of its noise, and the loss is plausible for that
+    /// count. `sigma` is the noise's standard deviation in each value of the sum. Sums that fail this test must be
+    /// discarded: after clamping they could look like the best result.
     pub(super) fn exceeds_noise(&self, sigma: f64) -> bool {
         let noise = sigma * (2.0 * self.bin_count() as f64).sqrt();
         // A record adds at most 1 to the loss. The factors 3 and 4 are margins in standard deviations of the noise.
@@ -90,7 +91,8 @@ impl<'a> Counts<'a> {
             .then_some((negatives, positives))
     }
 
-    /// Whether both class counts exceed their noise. Otherwise the AUC is meaningless.
+    /// Whether both class counts are at least three standard deviations of their noise. Otherwise the AUC is
+    /// meaningless.
     pub(super) fn classes_exceed_noise(&self, sigma: f64) -> bool {
         let min_records = 3.0 * sigma * (self.bin_count() as f64).sqrt();
         self.class_totals()
@@ -111,7 +113,8 @@ impl<'a> Counts<'a> {
         )
     }
 
-    /// Returns the noise standard deviation of a mean whose numerator is made of half of the counts.
+    /// Returns the noise standard deviation of `mean`, which must be the sum of `bin_count()` of the counts divided by
+    /// the sum of all `2 * bin_count()` counts.
     pub(super) fn mean_noise(&self, mean: f64, sigma: f64) -> f64 {
         let variance =
             self.bin_count() as f64 * sigma * sigma * (1.0 - 2.0 * mean + 2.0 * mean * mean);
@@ -194,10 +197,10 @@ impl<'a> Counts<'a> {
         Some(sigma * f64::sqrt(squares))
     }
 
-    /// Bounds the effect of noise and sampling on the calibration error: the mean of their absolute values, which is
-    /// positive even for a perfect model, plus `deviations` standard deviations. `weight` is the maximum number of
-    /// records per privacy unit. The bound uses the triangle inequality and the fact that clamping never moves a count
-    /// away from its true value.
+    /// Bounds the effect of noise and sampling on the calibration error: the expected absolute error from each of the
+    /// two sources, whose sum is positive even for a perfect model, plus `deviations` standard deviations. `weight` is
+    /// the maximum number of records per privacy unit. The bound uses the triangle inequality and the fact that
+    /// clamping never moves a count away from its true value.
     pub(super) fn calibration_margin(&self, sigma: f64, weight: f64, deviations: f64) -> f64 {
         // Mean and variance of |x| for a standard normal x.
         let (mean, variance) = (0.797_885, 0.363_381);

@@ -1,5 +1,5 @@
-//! Job slots. Training takes hours and a query seconds, so they have separate slots, and a query is answered between
-//! two training attempts.
+//! Job slots. A slot is a node's or the aggregator's capacity to run one job at a time. Training takes hours and a
+//! query seconds, so they have separate slots, and a query is answered between two training attempts.
 
 use crate::spec::JobSpec;
 

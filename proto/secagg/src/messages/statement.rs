@@ -8,14 +8,14 @@ use crate::identity::{Identity, Signature, VerifyingKey};
 use crate::ids::{NodeIndex, NodeSet};
 use crate::roster::Roster;
 
-/// Type number of a message or of a signed statement inside one. It is written in the frame header and covered by the
-/// signature. Each message's description starts with its sender.
+/// Type number of a message or of a signed statement inside a message. The number is written in the frame header and
+/// covered by the signature. The comment on each message's variant starts with the message's sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Kind {
     /// Node: epoch keys.
     EpochHello = 0x01,
-    /// Node: encapsulations.
+    /// Node: key encapsulations (KEM ciphertexts) for its peers.
     EpochKem = 0x02,
     /// Node: commitments and shares.
     RoundCommit = 0x03,
@@ -39,7 +39,7 @@ pub enum Kind {
     Complaint = 0x0c,
     /// Aggregator: an epoch begins.
     EpochStart = 0x40,
-    /// Aggregator: all hellos.
+    /// Aggregator: the nodes' `EpochHello` messages.
     EpochHellos = 0x41,
     /// Aggregator: encapsulations for one node.
     EpochKems = 0x42,

@@ -26,8 +26,8 @@ use crate::client::proxy::Proxy;
 use crate::error::{Step, TransportError};
 use crate::socket;
 
-/// Connection attempts per address after the previous connection timed out from inactivity. A load balancer or proxy
-/// may route to the frozen process again.
+/// Connection attempts per address after the previous connection timed out from inactivity. One is not enough, because
+/// a load balancer or proxy may route it to the same frozen aggregator process.
 const TRIES_AFTER_SILENCE: usize = 4;
 /// Delay between the starts of those connection attempts.
 const RETRY_STAGGER: Duration = Duration::from_secs(1);
@@ -62,7 +62,7 @@ impl Connector {
         let unresponsive =
             self.options.liveness.silent_destination().map(|destination| destination.authority);
         let mut addresses = self.addresses.clone();
-        // If the previous connection timed out from inactivity, move its address to the end.
+        // If the previous connection timed out from inactivity, try its address last.
         addresses.sort_by_key(|address| Some(address.authority()) == unresponsive);
         let attempts: Vec<_> =
             addresses.into_iter().map(|target| self.clone().connect_to_host(target)).collect();

@@ -15,7 +15,7 @@ use tributary_training::Evaluation;
 
 use super::{FinishTask, ModelEvaluator, ReplayEvaluator};
 
-/// Sections of the job file that are specific to its own model, and are left out of the tree job.
+/// Sections of the job file that are specific to the original job, and are left out of the tree job.
 const MODEL_SECTIONS: [&str; 6] =
     ["training", "evaluation", "fairness", "repair", "attribution", "study"];
 
@@ -86,8 +86,8 @@ fn to_tree_job(job: &JobSpec, epsilon: Option<f64>) -> Result<JobSpec, String> {
     if let Some(privacy) = file.get_mut("privacy").and_then(Value::as_table_mut) {
         privacy.retain(|name, _| GUARANTEE_KEYS.contains(&name));
         if let Some(epsilon) = epsilon {
-            // If the job specifies a noise multiplier instead of epsilon, give the trees the epsilon that resulted
-            // from it.
+            // If the job specifies a noise multiplier instead of epsilon, give the trees the epsilon that the job
+            // spends with that multiplier.
             privacy.entry("epsilon").or_insert(Value::from(epsilon));
         }
     }

@@ -114,10 +114,10 @@ fn explain_metric(summary: &Summary) -> &'static str {
     match summary.test_auc {
         None if summary.amounts.as_ref().is_some_and(|amounts| amounts.counts) => {
             "Explained deviance is the fraction by which the model reduces the Poisson deviance of a constant rate: \
-             1 is perfect, and below 0 the rate alone is better."
+             1 is perfect, and below 0 always predicting that constant rate is better."
         }
         None if summary.amounts.is_some() => {
-            "R\u{b2} is the share of the label's variance that the model explains: 1 is perfect, and below 0 the mean alone is \
+            "R\u{b2} is the share of the label's variance that the model explains: 1 is perfect, and below 0 predicting the mean is \
              better."
         }
         None if summary.less_is_better() => {
@@ -146,7 +146,7 @@ pub fn comparison(summary: &Summary) -> Markup {
             p.note {
                 "All models are evaluated on the same held-out records. The single-agency and pooled baselines are \
                  trained to convergence without privacy. A validation set of a tenth of their training records \
-                 decides when to stop, and which model family is shown." (pooled_models(summary)) (describe_trees(summary))
+                 decides when their training stops, and which model family is shown." (pooled_models(summary)) (describe_trees(summary))
             }
             (PreEscaped(chart.html("comparison")))
             p.note { (chart.title) }
@@ -263,7 +263,8 @@ pub fn agencies(summary: &Summary) -> Markup {
     let columns = [
         (Text("agency"), true),
         (Number("declared records"), true),
-        // The flag is whether the column is shown. The next three are omitted without baselines.
+        // Each pair's second element is whether the column is shown. The next three columns are omitted if there are no
+        // single-agency baselines.
         (Text("best local model"), has_models && has_silos),
         (Number(&alone), has_silos),
         (Number("gained by joining"), has_silos),

@@ -1,5 +1,5 @@
 //! Caches the results of conditions, grouping keys and product factors per dictionary code of a dictionary-encoded
-//! batch. They are computed by the same functions as for single rows.
+//! batch. The cached results are computed by the same functions as for single rows.
 
 use tributary_job::query::Truth;
 

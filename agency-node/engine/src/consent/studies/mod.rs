@@ -1,5 +1,6 @@
-//! Decides the status of a study (a data access request) at this agency and whether it covers a job. Also applies a
-//! dataset's terms of use to jobs without a study. A project's charter is stored and approved as a study.
+//! Decides the status of a study (a data access request) at this agency and whether the study covers a job. Also
+//! applies a dataset's terms of use to jobs without a study. A project's charter (the definition that an agency
+//! approves to join the project) is stored and approved as a study.
 //!
 //! These functions are pure, like their caller [`judge_job`](super::judge::judge_job). `tributary_job` defines the Data
 //! Use Ontology codes of the terms, such as `NRES` (no restriction) and `GRU` (general research use).
@@ -71,12 +72,12 @@ impl StudyCase<'_> {
     }
 }
 
-/// The status of a study. Each string is an explanation for the operator.
+/// The status of a study. Each string is an explanation for the node's operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StudyStatus {
     /// The study's jobs may run.
     Approved {
-        /// The stewards' approval, or the policy if it requires none.
+        /// What authorises the study: the stewards' approval or, if no approval is required, the policy.
         grounds: ApprovalBasis,
         /// The expiry of the approval or the end of the study, whichever is earlier.
         until: OffsetDateTime,
@@ -188,7 +189,7 @@ pub fn study_status(
 /// Checks a job against its study or, if it has none, against the dataset's terms of use.
 ///
 /// # Errors
-/// Returns the verdict if the job is refused regardless of the policy and of its own approvals.
+/// Returns the verdict if the job is refused regardless of the policy and of any approvals of the job itself.
 pub(super) fn check_access(
     policy: &Policy,
     consent: &Consent,

@@ -112,8 +112,8 @@ fn no_round_starts_before_the_initial_model_arrives() {
     assert_eq!(successor.reports.len(), 1);
 }
 
-/// The learning rate decays with the training rounds, which start at round 0 because there is no statistics round. A
-/// node that counted differently would make its control variate inconsistent with the shared one.
+/// The learning rate decays with the training rounds, which start at round 0 because the continuing job has no
+/// statistics round. A node that counted differently would make its control variate inconsistent with the shared one.
 #[test]
 fn continued_job_numbers_training_rounds_consistently() {
     let local = "[training.local]\nepochs = 2\nbatch_size = 2\nlearning_rate = 0.5\ndecay = \

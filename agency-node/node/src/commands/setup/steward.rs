@@ -48,7 +48,7 @@ pub(super) async fn register(
         (None, None, Some(terminal)) => {
             eprintln_hint!(
                 "{name} can make a key on their own machine with `agency-node steward key {name} --key FILE`. An empty \
-                 answer leaves the key, or a passkey, for later."
+                 answer skips this step; you can register a key or a passkey later."
             );
             let question = "The steward's public key, or a file in which to create a key here";
             let key =
@@ -84,7 +84,7 @@ fn create_or_load_key(
         folder.canonicalize().with_context(|| format!("the folder of {}", path.display()))?;
     ensure!(
         !folder.starts_with(dir.path().canonicalize()?),
-        "{} is in the node's directory, where the daemon could approve jobs with it: choose another place",
+        "{} is in the node's directory, where the daemon could use the steward's key to approve jobs: choose another place",
         path.display()
     );
     if path.exists() {

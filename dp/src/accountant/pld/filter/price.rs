@@ -13,18 +13,20 @@ use super::{GaussianLimit, Price, SampledNoise};
 use crate::accountant::functions::{exp, exp_m1};
 
 /// Candidate numbers of payment steps for a job with enough releases. All steps are priced with the same number of
-/// releases, so the candidate that rounds the total up least is chosen.
+/// releases, so the candidate with the smallest `steps * ceil(releases / steps)` is chosen.
 const STEPS: Range<u32> = 12..25;
-/// Maximum share of a price that is charged per step, and is therefore refunded for unused steps.
+/// Maximum share of a price that the per-step charges make up together (`steps * each`). Only these charges are
+/// refunded for unused steps.
 const MAX_REFUNDABLE_SHARE: f64 = 0.96;
-/// Share of a price's infinite-loss probability that truncation may use.
+/// Share of a price's infinite-loss probability that may be used up by truncating the tails of loss distributions.
 const TRUNCATION_SHARE: f64 = 0.01;
 /// Grid spacing of the induction, relative to the square root of the price. The grid adds a sixth of its squared
 /// spacing to the price per step.
 const RELATIVE_SPACING: f64 = 0.04;
 /// Approximate maximum number of grid points in the induction.
 const MAX_GRID_POINTS: f64 = 640.0;
-/// Relative width at which the search for a price stops. The upper end is returned.
+/// The search for a price stops when its interval has this width relative to the price, and returns the interval's
+/// upper end.
 const PRECISION: f64 = 2e-3;
 /// Bounds on a price, as multiples of the account's limit. Smaller prices are raised to about the minimum, and releases
 /// that cost more than the maximum are unaffordable.
@@ -35,9 +37,9 @@ const ROUNDING: f64 = 1e-11;
 
 const DIRECTIONS: [Direction; 2] = [Direction::Remove, Direction::Add];
 
-/// Computes `W_m = max(F_(m each), step * W_(m-1))` from zero steps up to all steps, and the least `first` with
-/// `W_m <= F_(first + m each)` for every m. Here `step *` is composition with the loss of one payment step. Returns
-/// `None` if the releases are unaffordable.
+/// Computes `W_m = max(F_(m each), J * W_(m-1))` from zero steps up to all steps, and the least `first` with
+/// `W_m <= F_(first + m each)` for every m. Here `m each` is m times the per-step charge, `first` is the one-time
+/// charge, and `J *` is composition with the loss of one payment step. Returns `None` if the releases are unaffordable.
 pub(super) fn compute_price(
     limit: &GaussianLimit,
     noise: &SampledNoise,

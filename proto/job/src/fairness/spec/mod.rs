@@ -175,7 +175,7 @@ pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
         repair.check(job, &mut mistakes);
     }
     let are_groups_used = job.fairness.is_some() || job.repair.is_some();
-    let problem = "nothing uses them: add [fairness] or [repair], or leave them out";
+    let problem = "nothing uses them: add [fairness] or [repair], or remove data.groups";
     mistakes.require(are_groups_used || job.data.groups.is_empty(), "data.groups", problem);
     mistakes.into_result()
 }
@@ -194,10 +194,10 @@ impl FairnessSpec {
                 mistakes.report("fairness.gate", format!("{metric} by {by}: {problem}"));
             }
         }
-        let problem = "counts held-out records: add [evaluation]";
+        let problem = "needs held-out records to count: add [evaluation]";
         mistakes.require(job.evaluation.is_some(), "fairness", problem);
         let stops = job.evaluation.is_some_and(|evaluation| evaluation.stopping.is_some());
-        let problem = "a job with [fairness] runs all its rounds of training: leave it out";
+        let problem = "a job with [fairness] runs all its rounds of training: remove evaluation.stopping";
         mistakes.require(!stops, "evaluation.stopping", problem);
         let problem = "mode \"silo\" protects agencies as a whole, so each agency's group counts would be clipped like a single record";
         mistakes.require(job.privacy.mode != PrivacyMode::Silo, "fairness", problem);

@@ -28,7 +28,8 @@ pub struct ModelState {
     pub control: Option<Vec<f32>>,
     /// Means and scales of the numeric features; identity before the statistics round.
     pub normalisation: Normalisation,
-    /// The ratio of the next round's clip norm to the job's, once adaptive clipping has moved it.
+    /// The ratio of the next round's clip norm to the clip norm set in the job; absent until adaptive clipping first
+    /// updates the norm.
     pub clip_factor: Option<f64>,
     /// The evaluations so far; absent unless the job evaluates periodically.
     pub evaluations: Option<Evaluations>,
@@ -83,8 +84,8 @@ const MIN_VARIANCE: f64 = 1e-13;
 
 impl Moments {
     /// Estimates the mean m and variance v from the count n, the sum t and the sum of squares q. By the delta method,
-    /// noise s per sum gives `v = q / n - (t / n)^2` a standard error of `s / n sqrt(1 + 4 m^2 + (v - m^2)^2)`. The
-    /// variance floor is twice that.
+    /// noise of standard deviation s in each of n, t and q gives `v = q / n - (t / n)^2` a standard error of
+    /// `s / n sqrt(1 + 4 m^2 + (v - m^2)^2)`. The variance floor is twice that standard error.
     fn from_sums(moments: &[f64], noise: Noise) -> Self {
         let count = moments[0].max(1.0);
         let mean = (moments[1] / count).clamp(-1.0, 1.0);
@@ -121,8 +122,8 @@ impl Normalisation {
         Self { mean, inverse_sd }
     }
 
-    /// Whether the values are in the range that [`Normalisation::from_sums`] can produce in any version, which includes
-    /// the identity.
+    /// Whether the values are in the range that [`Normalisation::from_sums`] can produce in any manifest version. The
+    /// identity normalisation is within that range.
     pub(crate) fn is_in_range(&self) -> bool {
         let max_scale = (1.0 / MIN_VARIANCE.sqrt()) as f32;
         self.mean.iter().all(|mean| (-1.0..=1.0).contains(mean))
@@ -185,13 +186,13 @@ impl ModelState {
         finite(&self.parameters) && self.control.as_deref().is_none_or(finite)
     }
 
-    /// Returns the ratio of the next training round's clip norm to the job's.
+    /// Returns the ratio of the next training round's clip norm to the clip norm set in the job.
     pub fn clip_factor(&self) -> f64 {
         self.clip_factor.unwrap_or(1.0)
     }
 
-    /// Updates the adaptive clip norm. `count` is a noisy sum to which each sampled privacy unit adds 1/2 if it is
-    /// within the clip norm and -1/2 otherwise. `batch` is the expected number of units.
+    /// Updates the adaptive clip norm. `count` is a noisy sum to which each sampled privacy unit adds 1/2 if its
+    /// contribution is within the clip norm and -1/2 otherwise. `batch` is the expected number of units.
     ///
     /// The rule is the first-order approximation of Andrew et al.'s `exp(-rate (b - quantile))`, where b is the
     /// unclipped fraction, so it needs no libm. The norm changes by at most a factor of 2 per round and 1,000 in total.

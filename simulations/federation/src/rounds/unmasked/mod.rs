@@ -1,8 +1,8 @@
 //! The federation without secure aggregation, which adds the agencies' vectors directly.
 //!
-//! Masks cancel in a sum, so the sums and the model are bit-identical to those of the full protocol. The only cost is
-//! the agencies' computation. Each thread handles one agency at a time, so memory for vectors grows only with the
-//! thread count.
+//! Masks cancel in a sum, so the sums and the model are bit-identical to those of the full protocol. A round takes only
+//! the time in which the agencies compute their vectors. Each thread handles one agency at a time, so memory for
+//! vectors grows only with the thread count.
 
 mod agency;
 mod faults;
@@ -27,7 +27,7 @@ use faults::Faults;
 use job_log::JobLog;
 use workers::{Task, Workers};
 
-/// The name by which filters in `SIMULATE_LOG` select this module. It does not follow the module path.
+/// The name by which filters in `SIMULATE_LOG` select this module. The name differs from the module path.
 const LOG_TARGET: &str = "tributary_simulations::federation::unmasked";
 
 /// Runs the whole job. `on_status` receives progress messages until the first round ends.
@@ -161,8 +161,8 @@ impl<'a> Federation<'a> {
         })
     }
 
-    /// Runs one attempt of the next round, or waits for crashed agencies. `saved_sum`, if given, is the sum from an
-    /// interrupted run and is not recomputed.
+    /// Runs one attempt of the next round, or waits for crashed agencies. `saved_sum`, if given, is this round's sum as
+    /// an interrupted run saved it, and is used instead of computing the sum.
     fn run_attempt(
         &mut self,
         planned: &OperationPlan,
@@ -198,7 +198,7 @@ impl<'a> Federation<'a> {
         let survivors = without(&cohort, &dropouts);
         if survivors.len() < needed {
             // In the full protocol the survivors would already have computed their vectors. Consume the same random
-            // seeds, and presample new noise, so that later rounds match.
+            // seeds, and presample new noise, so that later rounds match those of the full protocol.
             for i in survivors.iter().filter(|_| kind != AttemptKind::Empty) {
                 self.agencies[*i].take_draws(operation);
                 self.agencies[*i].prepare_noise(Some(planned));

@@ -213,8 +213,8 @@ impl PartitionSection {
 }
 
 impl Partition {
-    /// Writes `<agency>/train.csv` and `test.csv` into `root`. `on_note` receives the column values that were assigned
-    /// to an agency of another name.
+    /// Writes `<agency>/train.csv` and `test.csv` into `root`. In a partition by column, `on_note` receives a message
+    /// that lists the column's values that differ from the name of the agency to which they were assigned.
     ///
     /// # Errors
     /// If the table cannot be read or is too small for the number of agencies. The message gives the remedy.
@@ -289,7 +289,8 @@ impl Partition {
         [&self.table].into_iter().chain(test).cloned().collect()
     }
 
-    /// Reads each row's partition key and person.
+    /// Reads each row's person and partition key. The key is the row's class under `Dirichlet`, its value in the chosen
+    /// column under `Column`, and empty otherwise.
     fn read_row_keys(&self, job: &JobSpec, table: &TableFile) -> Result<Rows, SimulationError> {
         let (column, classes) = match &self.by {
             PartitionRule::Iid | PartitionRule::Quantity { .. } => (None, Vec::new()),
