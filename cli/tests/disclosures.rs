@@ -1,4 +1,5 @@
-//! Tests that a run's files disclose that the model was simulated and that its bounds were read from a table.
+//! Tests that a run's files disclose that the model was simulated and that the bounds of its features were read from a
+//! table.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -15,9 +15,9 @@ pub const SUM_GROUP_ROWS: usize = 16 * MICROBATCH;
 /// Maximum number of records in a dataset, and in one sum over it.
 pub const MAX_RECORDS: usize = 1 << 26;
 
-/// Relative amount by which a norm is rounded up before it divides the clip norm. It exceeds the
-/// rounding of a squared norm summed in f64 over up to four million terms (4e6 * 2^-53 < 5e-10)
-/// plus the roundings of square root, quotient and product.
+/// Relative amount by which a norm is rounded up before `clip_norm / norm` is computed. This amount exceeds the
+/// rounding of a squared norm summed in f64 over up to four million terms (4e6 * 2^-53 < 5e-10) plus the roundings of
+/// square root, quotient and product.
 pub const NORM_SLACK: f64 = 1e-9;
 
 /// The error for a clip norm outside the supported range.

@@ -27,7 +27,7 @@ impl JobPrivacy {
         self.releases().find(|planned| planned.kind == kind)
     }
 
-    /// Returns the job with different release counts. Auxiliary kinds with a count of zero are dropped.
+    /// Returns the job with different release counts. Kinds in `others` with a count of zero are dropped.
     #[must_use]
     pub fn with_counts(&self, count: impl Fn(&str) -> u32) -> Self {
         let with_new_count = |planned: &ReleaseSeries| ReleaseSeries {
@@ -64,8 +64,8 @@ impl JobPrivacy {
         Ok(totals.iter().fold(RdpCurve::zero(), |larger, (_, total)| larger.pointwise_max(total)))
     }
 
-    /// Returns the data partitions (training, held-out) to which a privacy unit can belong. One suffices if every
-    /// release uses all units.
+    /// Returns the data partitions (training, held-out) to which a privacy unit can belong. If every release uses all
+    /// units, both partitions have the same cost, so only the first is returned.
     pub(super) fn unit_parts(&self) -> impl Iterator<Item = Part> + use<> {
         let is_partitioned = self.releases().any(|planned| !planned.part.is_all());
         Part::DISJOINT.into_iter().take(if is_partitioned { Part::DISJOINT.len() } else { 1 })
@@ -81,9 +81,10 @@ impl JobPrivacy {
 
     /// The guarantee against an adversary.
     ///
-    /// Replacing ideal noise and ideal masks by real ones costs `(1 + e^epsilon)` times the distance between the
-    /// distributions, where epsilon is the result itself. These deductions from delta are therefore evaluated at a
-    /// slightly larger epsilon, and the result is accepted only if it is not above that.
+    /// Replacing ideal noise and ideal masks by real ones deducts from delta `(1 + e^epsilon)` times the distance
+    /// between the ideal and the real distribution, where epsilon is the value being computed. The deductions are
+    /// therefore evaluated at `at_epsilon`, slightly above the current estimate, and the computation repeats until the
+    /// resulting epsilon is at most `at_epsilon`.
     ///
     /// # Errors
     /// As [`JobPrivacy::rdp`], or [`DpError::DeltaExhausted`] if the deductions exceed half of delta (then no guarantee
@@ -123,13 +124,15 @@ impl JobPrivacy {
         }
     }
 
-    /// Returns the epsilon of the noise alone against the tolerated colluders, without deductions from delta.
+    /// Returns the epsilon of the noise alone against the tolerated colluders, at the whole `delta`: unlike
+    /// `guarantee`, it deducts nothing for rounding, the noise sampler, masking or cryptography.
     pub(super) fn noise_epsilon(&self, delta: f64) -> Result<Epsilon, DpError> {
         NoiseAccounting::new(self, Adversary::Colluders)?.epsilon(delta)
     }
 
-    /// Total variation between the job's real and ideal honest noise: `sum count * h * d * TV`, for h honest shares, d
-    /// coordinates and a distance TV per sample.
+    /// Total variation between the job's real and ideal honest noise: `sum count * h * d * TV`, summed over the kinds
+    /// of release, for `count` releases, h noise shares that the adversary does not know, d coordinates and a distance
+    /// TV per sample.
     fn sampler_distance(&self, adversary: Adversary) -> Result<f64, DpError> {
         let mut total = 0.0;
         for ReleaseSeries { release, count, .. } in self.releases() {

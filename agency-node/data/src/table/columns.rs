@@ -1,4 +1,4 @@
-//! Resolves a specification's columns to row positions, and converts their cells.
+//! Resolves a specification's columns to positions within a row, and converts their cells.
 //!
 //! This module is independent of the file format. The caller decides how to handle an invalid row.
 

@@ -1,5 +1,5 @@
 //! The inputs of a binary model's last layer. The logit is linear in them, which lets influence functions estimate how
-//! training records affect it.
+//! training records affect the logit.
 //!
 //! This is a pure function of layout, parameters and features. It is not part of [`Trainer`](crate::Trainer), because
 //! only fully connected networks support it. Its probabilities are bit-identical to those of the reference trainer's

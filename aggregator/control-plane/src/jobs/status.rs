@@ -90,7 +90,8 @@ pub struct JobStatus {
     /// Agencies that were offered the job and have not responded yet.
     #[serde(default)]
     pub asked: Vec<String>,
-    /// The jobs ahead of a waiting job, running jobs first. Jobs that are waiting for an absent agency do not block it.
+    /// The jobs ahead of a waiting job, running jobs first. Jobs that are waiting for an absent agency do not block
+    /// this job.
     #[serde(default)]
     pub before: Vec<String>,
     /// Whether the job is on hold.
@@ -207,8 +208,8 @@ impl JobStatus {
             .chain(refusals)
     }
 
-    /// Serialises the status for clients. Older clients parse the wording of `reason` and `step`. Where they would
-    /// misread the current wording, those fields carry the legacy wording, and the current text is sent in
+    /// Serialises the status for clients. Older clients parse the wording of `reason` and `step`. Where those clients
+    /// would misread the current wording, those fields carry the legacy wording, and the current text is sent in
     /// `reason_text` or `step_text`.
     ///
     /// # Errors

@@ -42,7 +42,8 @@ pub(crate) async fn check_settings(
     Ok(())
 }
 
-/// Acquires a lease. Also returns a closure that describes this process, because its keys may change while it runs.
+/// Joins the cluster by acquiring a lease in the database. Also returns this process's description, as a closure
+/// because the process's keys may change while it runs.
 ///
 /// # Errors
 /// Fails if another process uses the database and one of the two lacks a `[cluster]` section, if their settings differ,
@@ -101,7 +102,7 @@ async fn wait_for_compatible_processes(
         };
         if Instant::now() >= until {
             bail!(
-                "{} is served by the process {}. Stop that one, or give both a section [cluster]",
+                "{} is served by the process {}. Stop that process, or configure both processes with a [cluster] section",
                 store.name(),
                 other.name
             );
@@ -122,7 +123,7 @@ fn share_release_key(dir: &DataDir, others: &[Process]) -> anyhow::Result<()> {
         let what =
             if own_fingerprint.is_some() { "is not the key" } else { "is missing. It is the key" };
         bail!(
-            "{} {what} with which {} signs releases: copy it from there",
+            "{} {what} with which {} signs releases: copy the key file from that process's data directory",
             path.display(),
             other.name
         );

@@ -13,8 +13,8 @@ pub struct FollowConfig {
     /// `https://HOST/PATH` (`http` only to this machine), an OpenTelemetry collector `otlp+https://HOST:4318` (with the
     /// same settings as a webhook), `mailto:ADDRESS,ADDRESS` or `command:/FULL/PATH`.
     pub to: String,
-    /// The target's name in logs, metrics and commands. Its position in the audit log is stored under this name.
-    /// Defaults to `to`, without the path for a webhook.
+    /// The target's name in logs, metrics and commands. How much of the audit log has been processed for the target is
+    /// stored under this name. Defaults to `to`, without the path for a webhook.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The kinds of notification to send, such as `waits` and `failed`. By default, files, syslog and collectors

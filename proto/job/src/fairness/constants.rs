@@ -14,19 +14,19 @@ pub(super) const MAX_WIDTH: usize = 400;
 /// rather than per group, so they remain usable at a quarter of the privacy cost.
 pub(crate) const ATTRIBUTION_NOISE_FACTOR: f64 = 2.0;
 
-/// Weight of a record's outer product in the direction round, and of its score in the attribution round. It is the most
-/// that a record adds to one coordinate.
+/// Weight of a record's Hessian term (the outer product of its last-layer inputs) in the direction round, and of its
+/// score in the attribution round. It is the most that a record adds to one coordinate.
 pub(crate) const PRIMARY_WEIGHT: f64 = 0.8;
 
-/// Weight of the remaining part: the record's gradient in the direction round, and its count in the attribution round.
-/// The squares of both weights sum to 1, so a record's norm is at most 1 in both rounds.
+/// Weight of the remaining part: the record's term of the fairness gap's gradient in the direction round, and its count
+/// in the attribution round. The squares of both weights sum to 1, so a record's norm is at most 1 in both rounds.
 pub(super) const SECONDARY_WEIGHT: f64 = 0.6;
 
 /// The ridge, which is added to the diagonal of the noisy Hessian, exceeds the noise matrix's expected largest
 /// eigenvalue (`sqrt(2 width)` noise standard deviations) by this many standard deviations.
 pub(super) const RIDGE_MARGIN: f64 = 3.0;
 
-/// Minimum ridge as a fraction of the Hessian's trace. Without it, an unused category makes the Hessian singular.
+/// Minimum ridge as a fraction of the Hessian's trace. Without a ridge, an unused category makes the Hessian singular.
 pub(super) const MIN_RIDGE: f64 = 1e-6;
 
 /// Maximum number of times that the ridge is doubled to make the matrix positive definite.
@@ -35,9 +35,10 @@ pub(super) const MAX_RIDGE_DOUBLINGS: u32 = 40;
 /// Score bound, as a multiple of the root mean square score. Few records exceed it.
 pub(super) const MAX_SCORE: f64 = 1.5;
 
-/// From manifest version 8, this factor times `clip_norm / sqrt(1 + features)` (the residual at which a typical
-/// record's gradient reaches the clip norm) replaces [`MAX_SCORE`] if it is smaller. The tighter score bound reduces
-/// the noise in the scores.
+/// From manifest version 8, `min(MAX_SCORE, CLIPPED_SCORE_FACTOR * r)` replaces [`MAX_SCORE`]. Here
+/// `r = clip_norm / sqrt(1 + features)` is the residual `|prediction - label|` at which a record's gradient reaches the
+/// clip norm, if the record's inputs have the typical norm `sqrt(1 + features)`. The tighter score bound reduces the
+/// noise in the scores.
 pub(super) const CLIPPED_SCORE_FACTOR: f64 = 2.0;
 
 /// Relative standard deviation of the first-order approximation error in a predicted change of the gap.

@@ -1,4 +1,5 @@
-//! The AES-256 key schedule (FIPS 197, 5.2), without lookup tables. The kernel supplies the processor's S-box.
+//! The AES-256 key schedule (FIPS 197, 5.2), without lookup tables. The calling mask kernel supplies the S-box, which
+//! it computes with the processor's AES instructions.
 
 use zeroize::{Zeroize as _, Zeroizing};
 

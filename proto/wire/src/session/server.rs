@@ -46,7 +46,7 @@ pub enum ToNode {
 pub struct StudyOffer {
     /// Canonical JSON, at most [`crate::limits::MAX_STUDY_BYTES`].
     pub study: Vec<u8>,
-    /// Ed25519 signature over its hash.
+    /// Ed25519 signature over the hash of `study`.
     pub signature: [u8; 64],
     /// The reason why the study closed early, or `None` while it is open. It is sent only to a node that already has
     /// the study.

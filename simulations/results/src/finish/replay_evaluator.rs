@@ -83,7 +83,7 @@ impl<'a> ReplayEvaluator<'a> {
         Ok(())
     }
 
-    /// Returns the mean evaluation of the agencies' personalised models.
+    /// Returns the mean evaluation of the agencies' personalised models, and appends that mean to the learning curve.
     pub(super) fn measure_agencies(
         &mut self,
         run: &RunDir,

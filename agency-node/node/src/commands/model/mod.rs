@@ -29,7 +29,7 @@ pub enum Model {
     /// with this agency's personalised tensors if the job has any.
     ///
     /// Only the file's owner can read it. A model with personalised tensors must stay at this agency: they contain no
-    /// noise, so anyone who has them can learn about its records.
+    /// noise, so anyone who has them can learn about this agency's records.
     #[command(mut_arg("job", or_job_name))]
     Export {
         #[command(flatten)]
@@ -41,7 +41,7 @@ pub enum Model {
         out: PathBuf,
     },
     /// Fetch the pretrained model that a job needs: from a folder, the cache that Hugging Face's software keeps, or the
-    /// model hub (a mirror: HF_ENDPOINT).
+    /// model hub (set HF_ENDPOINT to use a mirror).
     ///
     /// Every file is checked against the length and SHA-256 that the job gives for it. The daemon itself downloads
     /// nothing and never connects to the model hub.
@@ -146,7 +146,7 @@ async fn forget(dir: &DataDir, job: &str) -> anyhow::Result<()> {
     let row = find(&storage, job).await?;
     ensure!(
         row.outcome.is_some(),
-        "job {} is in progress and needs its personalised tensors; `agency-node job abandon` ends it here",
+        "job {} is in progress and needs its personalised tensors; `agency-node job abandon` ends the job at this node",
         row.job
     );
     let event = context::command_event("model forget", format!("own tensors of job {}", row.job));

@@ -92,7 +92,8 @@ impl Daemon {
     }
 }
 
-/// Reports by exit code whether the daemon is running and, unless `alive` is set, has a session.
+/// Reports by exit code whether the daemon is running and, unless `alive` is set, has a session with the aggregator and
+/// a usable policy.
 pub(crate) fn health(dir: &DataDir, alive: bool) -> anyhow::Result<()> {
     match Daemon::probe(dir)? {
         Daemon::Running(_) if alive => Ok(()),

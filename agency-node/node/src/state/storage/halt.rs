@@ -48,7 +48,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Stores every head of an absorbed budget ledger.
+    /// Stores the head (length and last hash) that an absorbed budget ledger had after each of its entries.
     ///
     /// # Errors
     /// Fails on database errors.
@@ -64,7 +64,7 @@ impl Storage {
         Ok(transaction.commit().await?)
     }
 
-    /// Returns the heads at `length` of this ledger and of all absorbed ones.
+    /// Returns the heads that this node's ledger and all absorbed ledgers had after their first `length` entries.
     ///
     /// # Errors
     /// As [`Storage::ledger_head_at`].
@@ -76,7 +76,8 @@ impl Storage {
         Ok(absorbed.chain(self.ledger_head_at(length).await?).collect())
     }
 
-    /// Returns this ledger's head at `length`, or `None` if it is shorter.
+    /// Returns the head of this node's ledger after its first `length` entries, or `None` if `length` is 0 or the
+    /// ledger has fewer entries.
     ///
     /// # Errors
     /// Fails on database errors, or if the line is not an entry.

@@ -69,7 +69,7 @@ fn gradients_match_the_fully_trainable_network() {
     let folder = tempfile::tempdir().unwrap();
     let (network, assets) = network_with_base(&folder, true);
     let mut frozen = GraphTrainer::new(&network, WIDTH, 2, &assets).unwrap();
-    // The second pass uses the cache.
+    // The second pass uses the cached outputs of the frozen steps.
     for _ in 0..2 {
         let (found, _) = clipped_sum_of_rows(&mut frozen, &head, &inputs, &labels, 1e3);
         assert!(distance(&found, &expected[3 * WIDTH..]) < 1e-6 * norm(&expected));

@@ -4,7 +4,7 @@ use tch::Tensor;
 
 use crate::private::{Parameters, PerSampleError};
 
-/// Keys and values of a block, `[1, heads, T, head_width]`; none before the first token.
+/// Keys and values of a transformer block, each `[1, heads, tokens, head_width]`; `None` before the first token.
 pub(super) type BlockCache = Option<(Tensor, Tensor)>;
 
 /// The tokens of a text, with each block's cached keys and values for them.

@@ -37,8 +37,8 @@ pub struct DraftRequest {
     pub dataset: String,
     /// The column to predict.
     pub target: String,
-    /// The column with each record's follow-up time. The target then indicates an event, and the job learns the time to
-    /// it.
+    /// The column with each record's follow-up time. The target then indicates an event, and the job learns the time
+    /// until that event.
     pub duration: Option<String>,
     /// With `duration`, the value of the target that means that the event happened.
     pub event: Option<String>,
@@ -53,8 +53,9 @@ pub struct DraftRequest {
     pub person: Option<String>,
     /// Columns that are left out.
     pub ignore: Vec<String>,
-    /// Privacy parameter epsilon, or `none` for a model without differential privacy. The default is 2, lowered as
-    /// needed to fit the agencies' policies and budgets, the study and the project.
+    /// Privacy parameter epsilon, or `Some(EpsilonTarget(None))` for a model without differential privacy. `None`
+    /// selects the default of 2, lowered as needed to fit the agencies' policies and budgets, the study and the
+    /// project.
     pub epsilon: Option<EpsilonTarget>,
     /// The only columns that may be features; all if it is empty.
     pub columns: Vec<String>,

@@ -4,7 +4,8 @@
 //! The key quantity is the total step length, rounds times learning rate. Clipped gradients have norm at most 1, and a
 //! round's mean has noise of about `sqrt(rounds) / (mu records)` per weight, where mu is the job's Gaussian privacy
 //! parameter. Over all rounds each weight accumulates noise of `total_step / (mu records)`, and tabular models tolerate
-//! up to [`MAX_WEIGHT_NOISE`]. Without privacy, the same limit prevents overfitting on small tables.
+//! up to [`MAX_WEIGHT_NOISE`]. Without privacy, the same limit on the total step length prevents overfitting on small
+//! tables. Below, a flag in `job.open` is true if the job file omits that setting.
 
 use super::measurements::concentrated_mu;
 use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE};
@@ -20,8 +21,8 @@ const PLANNED_RATE: f64 = 4.0;
 /// Maximum initial learning rate without momentum, for clipped and for unclipped gradients.
 const MAX_RATE: (f64, f64) = (16.0, 4.0);
 
-/// Maximum effective learning rate for unclipped gradients with momentum: for binary or numeric labels, and for
-/// multiclass labels, whose classes share a gradient.
+/// Maximum effective learning rate, `learning_rate / (1 - momentum)`, for unclipped gradients with momentum: for binary
+/// or numeric labels, and for multiclass labels, where a record's gradient is spread over the weights of all classes.
 const MAX_RATE_WITH_MOMENTUM: (f64, f64) = (10.0, 15.0);
 
 /// Momentum for training without noise, where it speeds convergence and damps oscillation (accuracy rose by 0.03 on a
@@ -32,10 +33,11 @@ const MOMENTUM: f32 = 0.9;
 /// Minimum and maximum default rounds. A round takes at least a fifth of a second.
 const DEFAULT_ROUNDS_RANGE: (f64, f64) = (100.0, 400.0);
 
-/// The final learning rate as a fraction of the first. The noise of the last steps remains in the model.
+/// The final learning rate as a fraction of the first. The fraction is small because the noise of the last steps
+/// remains in the model.
 const FINAL_RATE_FRACTION: f64 = 0.1;
 
-/// Batch size from which sampling error is small compared with the noise.
+/// Records per round, over all agencies, at or above which sampling error is small compared with the privacy noise.
 const TARGET_BATCH_SIZE: f64 = 2000.0;
 
 /// Default hyperparameters for adapters. The base model needs little further training, and one text costs as much
@@ -58,7 +60,7 @@ struct AdapterDefaults {
 /// Defaults for text generation, without and with noise. The clip norm is below almost all gradient norms, so gradients
 /// are effectively normalised, and Adam scales the sum (Bu et al. 2022, "Automatic clipping"). With so few rounds the
 /// number of steps limits the result more than the noise does, so batches are moderate and momentum is low
-/// (`accuracy.md` compares the settings).
+/// (`docs/reference/accuracy.md` compares the settings).
 const GENERATION: [AdapterDefaults; 2] = [
     AdapterDefaults {
         batch: 16.0,
@@ -98,7 +100,8 @@ const CLASSIFICATION: [AdapterDefaults; 2] = [
     },
 ];
 
-/// Defaults for text pairs. A retrieval base model already does this task, so longer training would overfit.
+/// Defaults for text pairs, without and with noise. A retrieval base model is already trained to match texts, so longer
+/// training would overfit.
 const PAIRS: [AdapterDefaults; 2] = [
     AdapterDefaults {
         batch: 64.0,
@@ -207,7 +210,7 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
     } else {
         let (binary_rate, multiclass_rate) = MAX_RATE_WITH_MOMENTUM;
         let max_rate = if classes(job) > 2.0 { multiclass_rate } else { binary_rate };
-        // Momentum widens the stable range of step sizes by this factor (Polyak 1964).
+        // Momentum widens the stable range of step sizes by `(1 + momentum) / (1 - momentum)` (Polyak 1964).
         max_rate.min(MAX_RATE.1 * f64::from((1.0 + momentum) / (1.0 - momentum)))
     };
     let initial_rate = initial_rate.min(max_rate) * f64::from(1.0 - momentum);
@@ -246,7 +249,7 @@ fn adapter_defaults(
     }
 }
 
-/// Defaults for the other families, taken from the bundled example jobs.
+/// Defaults for models that use neither `table_defaults` nor `adapter_defaults`, taken from the bundled example jobs.
 fn family_defaults(name: &str) -> DefaultSettings {
     let adam = |rounds, rate: f32| DefaultSettings {
         rounds,

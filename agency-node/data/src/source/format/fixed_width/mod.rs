@@ -18,7 +18,7 @@ use crate::source::{Notes, ReadOptions, Table};
 const NO_LINE_BREAKS: &str =
     "the line is longer than 1 MiB or holds a carriage return: end each record with a line feed";
 const TRUNCATED: &str = "the last line is shorter than the layout and has no line break, so the file seems truncated: copy \
-                         it again, or add the line break if it is complete";
+                         the file again, or add the line break if the file is complete";
 const CUT_NUMBER: &str = "the line ends inside a number with implied decimals: check the layout";
 
 /// The end-of-file mark that MS-DOS and mainframe transfers append.
@@ -36,7 +36,7 @@ pub(crate) struct FixedWidthTable<R> {
     lines_above: u64,
     keeps_blank_rows: bool,
     /// Whether a short, unterminated last line is a defect. This is false for a registered dataset, where a row must be
-    /// read identically at any position.
+    /// read identically whether or not it is the file's last line.
     checks_last_line: bool,
 }
 
@@ -53,6 +53,7 @@ impl<R: Read> FixedWidthTable<R> {
             line: 0,
             lines_above: options.part.lines_above.unwrap_or(0) as u64,
             keeps_blank_rows: options.keeps_blank_rows,
+            // `csv.lines_above` is always `Some` for a registered dataset.
             checks_last_line: options.csv.lines_above.is_none(),
         }
     }

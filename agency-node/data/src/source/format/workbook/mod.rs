@@ -59,6 +59,7 @@ impl WorkbookTable {
             rows_above_header: 0,
             next_index: 0,
             keeps_blank_rows: options.keeps_blank_rows,
+            // `csv.lines_above` is always `Some` for a registered dataset.
             checks_last_row: options.csv.lines_above.is_none() && !options.keeps_blank_rows,
             last: None,
             blank_rows: None,

@@ -124,8 +124,8 @@ impl Examination<'_> {
         );
         for agency in in_state(PinState::Changed) {
             let message = format!(
-                "the roster's key for {agency} differs from the pinned one, so jobs with it are refused. Continue \
-                 only if {agency} itself confirms that it has replaced its key"
+                "the roster's key for {agency} differs from the pinned one, so jobs with {agency} are refused. \
+                 Pin the new key only if {agency} itself confirms that it has replaced its key"
             );
             let fix =
                 format!("{} && {pin_command}", self.command(&format!("peers remove {agency}")));
