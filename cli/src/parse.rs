@@ -46,7 +46,7 @@ pub fn parse(arguments: &[OsString]) -> Result<Invocation, Error> {
         let definition = program.command().bin_name(crate::NAME);
         return Ok(Invocation::Command(program, definition.try_get_matches_from(arguments)?));
     }
-    // Each program's `run_matches` expects the matches one level above its command.
+    // Each program's `run_matches` expects the `ArgMatches` whose subcommand is the command to run.
     let daemon = Program::ALL.into_iter().find(|program| program.operator_group() == Some(name));
     let member =
         subcommand_matches.subcommand_name().and_then(|member| routes::owner(Some(name), member));

@@ -142,9 +142,9 @@ impl Trainers {
         Compute { device: if falls_back_to_cpu { Device::Cpu } else { compute.device }, ..compute }
     }
 
-    /// Returns whether the node must refuse to start if its trainer program does not work. An operator who requests a
-    /// device should not discover during a job that it is missing. If no trainer program is installed, the node starts
-    /// and trains what it can.
+    /// Returns whether the node must refuse to start if its trainer program does not work. An operator who requests
+    /// CUDA should not discover during a job that the GPU is missing. If neither the trainer program nor the
+    /// transformers trainer is installed, the node starts and trains what it can.
     pub fn required_at_start(&self) -> bool {
         let Machine { has_libtorch, has_transformers, .. } = self.machine();
         self.program.compute.device == Device::Cuda && (has_libtorch || has_transformers)
@@ -188,8 +188,8 @@ impl Trainers {
             };
             descriptions
                 .push(format!("the transformers trainer {runtime_text}: {}", types.join(", ")));
-            // Without the libtorch trainer, the transformers trainer serves these families, so libtorch is not probed
-            // for them.
+            // Without the libtorch trainer, the transformers trainer serves the three families below, so libtorch is
+            // not probed for them.
             if !self.program.is_installed() {
                 families.retain(|family| !["pretrained", "cnn", "encoder"].contains(family));
             }

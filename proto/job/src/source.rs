@@ -48,7 +48,7 @@ pub enum ApprovalKind {
     Policy,
     /// A data steward has approved the job.
     Steward,
-    /// A data steward has approved its study.
+    /// A data steward has approved the job's study.
     Study,
 }
 

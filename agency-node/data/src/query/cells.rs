@@ -23,14 +23,14 @@ pub(super) enum CellValue {
     Missing,
     /// A number, or the requested part of a date.
     Number(f64),
-    /// The index of a text that the query lists.
+    /// The text's index in the query's list of values for this column.
     Listed(usize),
     /// An unlisted text.
     Other,
 }
 
-/// Four 16-bit cell counters for one column, packed so that one addition updates all. One value must count fewer than
-/// 2^16 cells, or a counter would overflow into the next.
+/// Four 16-bit cell counters for one column, packed so that one addition updates all. One `Counts` must count fewer
+/// than 2^16 cells, or a counter would overflow into the next.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Counts(u64);
 
@@ -157,7 +157,8 @@ impl CellDecoder {
         }
     }
 
-    /// Returns the columns in which a notable fraction of values was clamped, with that fraction in percent.
+    /// Returns the columns in which at least `NOTABLE_FRACTION` of the values were clamped, each with the percentage
+    /// that was clamped.
     pub(super) fn clamped_columns(&self, spec: &QuerySpec) -> Vec<(String, u64)> {
         let share = |(name, column): (&String, &Cast)| match column {
             Cast::Numbers(Numbers { count: number_count, out_of_bounds, .. })

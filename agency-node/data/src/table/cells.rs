@@ -13,7 +13,7 @@ pub(crate) struct TypedRow {
     /// For text data, whether this token window continues the text of the previous one.
     pub continues: bool,
     /// The numeric features that will later be standardised, scaled to `[-1, 1]` by their bounds. `None` is a missing
-    /// value. A numeric label and its exposure follow the features.
+    /// value. A numeric label follows the features, and then a count label's exposure (`data.label.exposure`), if any.
     pub numerics: Vec<Option<f32>>,
     /// Inputs that are scaled by public bounds alone, 0 where missing.
     pub plain: Vec<f32>,

@@ -1,7 +1,7 @@
 //! Suggests a number of rounds or a noise multiplier with which a job would fit the remaining budget.
 //!
-//! The search uses only public parameters and computes the privacy cost of a few variants of the job. It is independent
-//! of the accounts.
+//! The search uses only public parameters and computes the privacy cost of a few variants of the job. It does not read
+//! the budget ledger: the caller compares each cost with the remaining budget.
 
 use tributary_dp::{Release, ReleaseParameters};
 
@@ -131,7 +131,7 @@ impl std::fmt::Display for BudgetAdvice {
             (Some(rounds), Some(noise)) => write!(f, "It would fit {rounds}, or {noise}"),
             (Some(suggestion), None) | (None, Some(suggestion)) => write!(f, "It would fit {suggestion}"),
             (None, None) => f.write_str(
-                "No number of rounds and no training noise would make it fit; the limit is permanent",
+                "No number of rounds and no training noise would make it fit; the budget limit is permanent",
             ),
         }
     }

@@ -38,7 +38,7 @@ pub struct NewPin {
 /// The problems with an untrusted roster, as messages for the operator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the roster has keys that this agency does not know: {problems}. Compare them with those agencies through a \
+    "the roster has keys that this agency does not know: {problems}. Confirm each key with its agency through a \
      channel other than the aggregator; then `agency-node peers add AGENCY FINGERPRINT` (after `agency-node peers \
      remove` where a key was replaced)",
     problems = .0.join("; ")

@@ -1,11 +1,12 @@
-//! One training step: the sum of the privacy units' gradients over any number of rows, clipped or not.
+//! One training step: the sum of the privacy units' gradients over any number of input rows (training examples), with
+//! or without clipping each gradient.
 //!
 //! Memory use depends on the microbatch size and not on the number of rows. The privacy unit selects one of two
 //! methods.
 //!
 //! If **each row is a unit**, one backward pass serves a whole microbatch of fixed shape. A row's gradient must be
-//! bit-identical whatever its position and the other rows. That is a property of the machine's kernels, which
-//! [`probe_independence`](super::probe_independence) tests.
+//! bit-identical regardless of its position in the microbatch and of the other rows' values. That is a property of the
+//! machine's kernels, which [`probe_independence`](super::probe_independence) tests.
 //!
 //! If **each person is a unit**, each person's gradient is computed separately, so that no tensor holds two persons'
 //! rows. This uses ordinary backward passes and costs as much as non-private training.

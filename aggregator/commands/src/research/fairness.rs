@@ -88,7 +88,7 @@ impl JobFairness {
         );
         ensure!(
             status.fairness.is_some() || status.lost_objects.is_empty(),
-            "job {job} has lost objects: ask an operator to run `aggregator store check`"
+            "job {job} has data missing from the object store: ask an operator to run `aggregator store check`"
         );
         let is_finished = matches!(status.state, JobState::Done | JobState::Failed);
         ensure!(

@@ -20,7 +20,8 @@ use crate::jobs::reasons;
 use crate::text::join_truncated;
 use crate::unix_now;
 
-/// Maximum number of names in one note. The job and study lists and the audit log have all of them.
+/// Maximum number of jobs or studies that one note of a revocation's reply lists. The job and study lists and the audit
+/// log have all of them.
 const MAX_NAMES_PER_NOTE: usize = 4;
 
 /// The number of hex digits in a study's short hash.
@@ -82,9 +83,9 @@ pub async fn name_reuse_warnings(
             vec![
                 format!(
                     "{name} is enrolled. The node that uses this token replaces the old node, has a new key, and \
-                     starts with an empty budget ledger unless the old one is imported (`agency-node budget absorb`)"
+                     starts with an empty budget ledger unless the old ledger is imported (`agency-node budget absorb`)"
                 ),
-                "renewing certificates in the old directory keeps the ledger".to_owned(),
+                "renewing certificates in the old node's data directory keeps the ledger".to_owned(),
             ]
         }
         Member::Person(..) => {
@@ -115,7 +116,7 @@ pub async fn name_reuse_warnings(
 }
 
 /// Revokes a member or a certificate. A revoked user's studies end, and so do their jobs unless `keep_jobs` is set. A
-/// user of the organisation's sign-in is revoked in all roles.
+/// single sign-on user is revoked in all roles.
 ///
 /// # Errors
 /// [`OperationError::Unknown`] if there is no such member or certificate.
@@ -209,7 +210,7 @@ fn describe_affected_work(affected: &OrphanedWork, keep_jobs: bool) -> Vec<Text>
     let (outcome, hint) = if keep_jobs {
         ("keep running", "`aggregator job cancel` ends one")
     } else {
-        ("have ended", "`aggregator job submit --from-job` continues from a model")
+        ("have ended", "`aggregator job submit --from-job` continues from such a job's model")
     };
     let jobs = join_truncated(affected.jobs.iter().map(job), MAX_NAMES_PER_NOTE);
     let jobs = jobs.map(|jobs| format!("jobs that {outcome}: {jobs}; {hint}"));

@@ -67,8 +67,8 @@ fn recipient(submitter: &str) -> &str {
     if submitter.strip_prefix("operator/") == Some(LOCAL) { LOCAL } else { submitter }
 }
 
-/// Returns whether a submitter is `local` or a user who still holds their role. The submitter names of revoked users
-/// and of projects do not parse as members.
+/// Returns whether a submitter is `local` or a user who still holds their role. Returns false for a revoked user and
+/// for a project, because their submitter names do not parse as a `Member`.
 async fn has_access(store: &Store, config: &Config, submitter: &str) -> Result<bool, StoreError> {
     let Ok(Member::Person(role, _)) = submitter.parse() else { return Ok(submitter == LOCAL) };
     let Some(account) = store.account_of(submitter).await? else { return Ok(true) };

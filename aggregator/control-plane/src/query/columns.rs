@@ -25,7 +25,7 @@ pub struct Columns {
 #[derive(Debug, Default)]
 struct MergedColumn {
     name: String,
-    /// The widest bounds.
+    /// The lowest minimum and the highest maximum on any card.
     bounds: Option<(f64, f64)>,
     /// The first and last date.
     days: Option<(Moment, Moment)>,
@@ -266,7 +266,8 @@ impl MergedColumn {
         merge_value_lists(self.value_lists.iter().map(|list| list.iter().map(String::as_str)))
     }
 
-    /// Returns the type that most cards give. Numeric codes count as numbers unless a card contradicts that.
+    /// Returns the type that most cards give. Numeric codes count as numbers, except in the three cases below that
+    /// return `Texts` on a condition.
     fn majority_type(&self) -> ColumnType {
         let count = |column_type| self.type_counts.get(&column_type).copied().unwrap_or(0);
         let (numbers, texts, days) =
@@ -274,7 +275,7 @@ impl MergedColumn {
         let (codes, padded) = (count(ColumnType::Codes), count(ColumnType::ZeroPaddedCodes));
         match () {
             () if days > numbers.max(texts).max(codes + padded) => ColumnType::Days,
-            // Zero-padded codes are text unless most cards treat the column as numeric.
+            // The column is text if more cards list zero-padded codes than give numbers or unpadded codes.
             () if texts == 0 && padded > numbers + codes => ColumnType::Texts,
             () if self.has_equal_codes && numbers < codes + padded => ColumnType::Texts,
             () if texts > numbers => ColumnType::Texts,

@@ -18,7 +18,7 @@ use crate::request::visitor::Visitor;
 /// Asks whether to sign in.
 pub async fn confirm_page() -> PageContent {
     let main = html! {
-        p { "This link signs you in at this aggregator, once, for eight hours or until you sign out." }
+        p { "This link signs you in at this aggregator for eight hours or until you sign out. It works only once." }
         form method="post" { button type="submit" { "Sign in" } }
     };
     PageContent::new("Sign in", main)

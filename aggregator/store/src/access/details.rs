@@ -14,8 +14,8 @@ pub const OPERATOR: &str = "operator";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PersonDetails {
     /// The person who is described. If the source is [`OPERATOR`], this is a member name, or `local` for the person who
-    /// runs commands on the aggregator's own machine. Otherwise it is the name of an account, which covers all its
-    /// roles.
+    /// runs commands on the aggregator's own machine. Otherwise it is the name of a single sign-on account without a
+    /// role prefix, and the details apply in all of the account's roles.
     pub subject: String,
     /// [`OPERATOR`], or the identity provider's issuer identifier.
     pub source: String,

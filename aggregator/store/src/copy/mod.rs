@@ -1,8 +1,8 @@
 //! Copies the aggregator's whole state from one store into an empty one.
 //!
-//! The source is read from one snapshot. The target is written, read back and compared in one transaction, and a file
-//! gets its final name only afterwards, so an interrupted copy leaves no state. The source is then marked as moved, to
-//! prevent lost writes and stale reads.
+//! The source is read from one snapshot. The target is written, read back and compared in one transaction, and an
+//! SQLite target gets its final file name only afterwards, so an interrupted copy leaves no state in the target. The
+//! source is then marked as moved, to prevent lost writes and stale reads.
 
 #[cfg(test)]
 mod backup_tests;
@@ -63,8 +63,9 @@ pub struct CopySummary {
 }
 
 impl Store {
-    /// Copies the state of the federation with this public key. No other process may use the state meanwhile. The
-    /// source is then marked as moved, and cannot be opened until [`Store::reopen`] or [`Store::reopen_file`].
+    /// Copies this store's state to `destination`. `signing_key` is the public key that identifies the federation. No
+    /// other process may use the state meanwhile. The source is then marked as moved, and cannot be opened until
+    /// [`Store::reopen`] or [`Store::reopen_file`].
     ///
     /// # Errors
     /// If the destination is not empty, another process uses this state, or anything cannot be read, written or read

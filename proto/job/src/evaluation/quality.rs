@@ -10,7 +10,8 @@ use super::regression::RegressionMetrics;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Quality {
-    /// Noisy count of held-out records. For a language model, the token count in windows.
+    /// Noisy count of held-out records. For a language model, the number of tokens divided by the length of the context
+    /// window.
     pub records: f64,
     /// Accuracy at a threshold of 0.5, or of the most probable class or token. Absent for numeric targets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -27,7 +28,8 @@ pub struct Quality {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auc_between: Option<[f64; 2]>,
     /// Expected calibration error (Naeini et al. 2015): the record-weighted mean gap between predicted probability and
-    /// accuracy, or the positive rate for a binary model. Absent for language models.
+    /// the observed rate, which is the fraction of positive labels for a binary model and the accuracy otherwise.
+    /// Absent for language models.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calibration_error: Option<f64>,
     /// Regression metrics, for numeric and count labels.

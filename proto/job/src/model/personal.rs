@@ -2,8 +2,9 @@
 //! 2019, "Federated learning with personalization layers"), the normalisation layers (FedBN, Li et al. 2021, "FedBN:
 //! Federated learning on non-IID features via local batch normalization"), or any others.
 //!
-//! Such a model has two layouts. Plan, state, vectors and sums use the shared one; each agency keeps the personalised
-//! one. Training and prediction join the two. The node manages its personalised values.
+//! Such a model has two layouts. The job's plan, the model state, the masked vectors and their sums use the layout of
+//! the shared tensors; each agency keeps its own values in the layout of the personalised tensors. Training and
+//! prediction join the two. The node, not this module, stores and updates the personalised values.
 
 use serde::{Serialize, Serializer};
 
@@ -98,7 +99,7 @@ impl Personal {
     }
 }
 
-/// Serialises the personalised tensors' names, so that a round's parameter hash covers them.
+/// Serialises the personalised tensors' names, so that `params_hash`, the hash of a round's settings, covers them.
 impl Serialize for Personal {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.personalised.tensors().iter().map(|tensor| &tensor.name))
@@ -132,10 +133,10 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     }
     let problem = format!("may have at most {MAX_ENTRIES} entries; `*` stands for any characters");
     require(entries.len() <= MAX_ENTRIES, FIELD, problem)?;
-    let problem = "personalised layers require local training: add [training.local], in mode \"none\" or \"silo\", or leave it out";
+    let problem = "personalised layers require local training: add [training.local], in mode \"none\" or \"silo\", or remove training.personal";
     require(local.is_some(), FIELD, problem)?;
-    let problem = "needs a mean over agencies for the whole model, which personalised layers do not have: leave it or \
-     training.personal out";
+    let problem = "needs a mean over agencies for the whole model, which personalised layers do not have: remove \
+     either scaffold or training.personal";
     require(local.is_none_or(|local| !local.scaffold), "training.local.scaffold", problem)?;
     let problem = "with training.personal the last state is released: agencies keep only their latest personalised tensors, which \
      do not match an earlier state";

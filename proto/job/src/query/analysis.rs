@@ -31,7 +31,7 @@ impl QuerySpec {
             Some(Variable { name, kind })
         };
         let context = Context {
-            // `validate` refuses a column that is not listed.
+            // `validate` refuses a column that is not in `self.columns`, so `filter_map` drops nothing.
             variables: analysis.method().columns().into_iter().filter_map(variable).collect(),
             agencies: agencies.to_vec(),
             records_per_person: self.person.as_ref().map(|person| person.records),
@@ -61,7 +61,7 @@ impl QuerySpec {
     pub(super) fn check_analysis(&self, analysis: &Analysis) -> Result<(), SpecError> {
         let has_no_sql =
             self.groups.is_empty() && self.tables.is_empty() && self.answer == Selection::default();
-        require(has_no_sql, "analysis", "cannot be combined with groups, tables or an answer")?;
+        require(has_no_sql, "analysis", "cannot be combined with `groups`, `tables` or `answer`")?;
         let columns = analysis.method().columns();
         let are_listed =
             !columns.is_empty() && columns.iter().all(|name| self.columns.contains_key(name));

@@ -48,7 +48,8 @@ fn metric_columns(runs: &[Run]) -> Frame {
         frame.push(name, column);
     }
     for (name, .., extract) in FIGURES {
-        // A run's `sites` field is a map, not a single number.
+        // `sites` gets no column, because a run's field of that name is a map from agency to metrics, not a single
+        // number.
         let is_new = name != "sites" && COLUMNS.split(',').all(|column| column != name);
         if is_new && runs.iter().any(|run| extract(run).is_some()) {
             frame.push(name, Column::Real(runs.iter().map(extract).collect()));
@@ -272,7 +273,7 @@ mod tests {
         assert!(both.starts_with(names), "{both}");
         let row = "toy,\"record, partition.alpha 0.1\",federated,record,1,,0.1,2,0.625,-0.9";
         assert!(both.contains(row), "{both}");
-        // `what` and `mode` are the same in all tables.
+        // The table of runs has the same `what` and `mode` values as the table of means.
         assert!(super::csv(&[runs[0].for_export()]).contains("\ntoy,federated,record,1,0,0.5,"));
         assert!(csv(&runs[..1]).ends_with(",1,,0.1,1,0.5,,\n"));
     }

@@ -1,4 +1,5 @@
-//! Tests of benchmark cell selection, and of the metrics derived from sample output.
+//! Tests of the selection of benchmark cells (each a program with fixed arguments), and of the metrics derived from
+//! sample output.
 
 use super::*;
 

@@ -21,9 +21,9 @@ pub struct Branches {
 }
 
 impl Branches {
-    /// Splits a copy. Returns `None` if it contains no restore, if a line lacks a valid signature or its predecessor in
-    /// the hash chain, or if a branch begins with anything but a restore. Lines may be repeated, because the aggregator
-    /// resends some entries after a restore.
+    /// Splits a copy. Returns `None` if it contains no restore, if a line's signature is invalid, if a line's
+    /// predecessor in the hash chain is missing, or if a branch begins with anything but a restore. Lines may be
+    /// repeated, because the aggregator resends some entries after a restore.
     pub fn split(lines: &[String], key: &VerifyingKey) -> Option<Self> {
         let mut entries: Vec<(Entry, &String)> = Vec::new();
         let mut by_hash = HashMap::new();

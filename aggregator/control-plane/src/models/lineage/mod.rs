@@ -157,7 +157,7 @@ async fn load_with_predecessors(
     extend_lineage(store, job, &withdrawals, parent_lineage, read_mode).await
 }
 
-/// Builds one job's lineage on top of its predecessor's, `parent_lineage`.
+/// Builds one job's lineage on top of `parent_lineage`, the lineage of the job whose model it continues.
 async fn extend_lineage(
     store: &Store,
     job: &Job,

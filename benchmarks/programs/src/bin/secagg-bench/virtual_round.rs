@@ -49,8 +49,8 @@ pub fn run(args: &VirtualArgs) -> Result<()> {
     output::print(&json!({
         "bench": "virtual", "nodes": nodes, "dim": dim, "bits": bits,
         "dropout": dropout, "gamma": gamma, "threads": threads,
-        // The number of nodes that dropped out.
-        // Whether the result equals the sum of the survivors' vectors.
+        // `vanished` is the number of nodes that dropped out.
+        // `exact` is whether the result equals the sum of the survivors' vectors.
         "vanished": trial.vanished, "exact": trial.exact,
         "setup_s": trial.key_agreement, "round_s": trial.round, "server_s": trial.aggregator,
         "bytes_up_per_node": trial.sent, "bytes_down_per_node": trial.received,

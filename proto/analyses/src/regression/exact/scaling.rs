@@ -11,14 +11,15 @@ use crate::regression::spec::Family;
 use crate::regression::time_grid::{TimeBin, TimeGrid, VALUES_PER_BIN};
 use crate::{Contribution, RoundProgram, Unit};
 
-/// Maximum number of scaling rounds. Each reduces a scale that is too wide by a factor of about 10^4 or more.
+/// Maximum number of scaling rounds. While a column's scale is far too wide, each round divides that scale by about
+/// 10^4 or more.
 pub(super) const MAX_SCALING_ROUNDS: usize = 5;
 
 /// An upper bound on the rounding error of a published sum.
 const RESOLUTION: f64 = 1e-5;
 
-/// Length of the vector's header: the counts of privacy units, usable rows and excluded rows. Two moments follow for
-/// each column.
+/// Length of the vector's header: the counts of privacy units, usable rows and excluded rows. Each column's sum and sum
+/// of squares follow.
 const HEADER: usize = 3;
 
 /// The number of columns after the terms: outcome, duration and weight.
@@ -59,7 +60,7 @@ impl Scaling {
         }
     }
 
-    /// Returns the number of values that these rounds need.
+    /// Returns the length of a scaling round's vector.
     pub fn length(design: &Design) -> usize {
         let histogram =
             if design.family == Family::Cox { VALUES_PER_BIN * max_time_bins(design) } else { 0 };
@@ -119,7 +120,8 @@ impl Scaling {
     }
 }
 
-/// Returns the number of bins of equal mass that the grid of times aims at: fewer for large models, to limit a round's length.
+/// Returns the target number of time bins, each with about the same share of events and records. Models with many terms
+/// get fewer bins, to limit the length of a round's vector.
 fn target_bins(design: &Design) -> usize {
     (20_000 / (design.terms.len() + 2)).clamp(200, 600)
 }

@@ -112,8 +112,9 @@ pub(super) fn parameters(base: &Encoder, lora: &LoraSpec, logits: u64) -> Option
     logits.checked_mul(head_inputs + 1)?.checked_add(adapters)
 }
 
-/// Lays out the adapters and a head with `logits` outputs. Both start with zero output (Hu et al. 2022, section 4.1),
-/// so training starts from the unchanged base model.
+/// Lays out the adapters and a head with `logits` outputs. The adapters start with zero output (Hu et al. 2022, section
+/// 4.1), so training starts from the unchanged base model. The head also starts at zero, unless the model compares
+/// pairs of texts.
 pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> ParameterLayout {
     let mut layout = ParameterLayout::empty();
     let (width, rank) = (base.width as usize, lora.rank as usize);
@@ -127,7 +128,7 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
     }
     let head = format!("{PREFIX}.classifier");
     let (head_inputs, [weight, bias]) = if base.pairs {
-        // The initial logit is `10 * cosine - 4`, so two texts count as similar from a cosine similarity of 0.4.
+        // The initial logit is `10 * cosine - 4`, so two texts count as similar if their cosine similarity exceeds 0.4.
         (1, [Initial::Constant(10.0), Initial::Constant(-4.0)])
     } else {
         (width, [Initial::Constant(0.0); 2])
@@ -138,9 +139,9 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
 }
 
 impl Encoder {
-    /// Returns the bytes per text and thread in the pure Rust trainer. Each adapted block, plus one more, needs eleven
-    /// vectors of model width and three of feed-forward width per token. Each attention head also needs two values per
-    /// token pair, and its inputs and outputs.
+    /// Returns the bytes per text and thread in the pure Rust trainer. The estimate counts the adapted blocks and one
+    /// extra block. Each block needs eleven vectors of model width and three of feed-forward width per token. Each
+    /// attention head also needs two values per token pair, and its inputs and outputs.
     pub fn bytes_per_text(&self, context: u32) -> u64 {
         let blocks =
             self.lora.as_ref().map_or(self.layers, |lora| lora.blocks(self.layers).len() as u32);

@@ -1,4 +1,5 @@
-//! The origin of a base model, for display, for a steward's download command and for PEFT, which finds it by name.
+//! The origin of a base model, for display, for a steward's download command and for PEFT, which finds the base model
+//! by its name on the hub.
 //!
 //! The origin is informational; the hash in the job identifies the model.
 

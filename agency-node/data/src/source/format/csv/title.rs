@@ -97,8 +97,9 @@ fn fits(line: &[u8], delimiter: u8, width: usize) -> bool {
     has_all_cells && cells.iter().skip(width).all(|cell| cell.is_empty())
 }
 
-/// Returns whether a line looks like prose: it has a space after a delimiter, or a number. A header candidate with
-/// several cells that does not look like prose is never treated as a title, regardless of the rows below.
+/// Returns whether a line looks like prose: one of its cells is a number, or a space follows a delimiter. A header
+/// candidate with several cells that does not look like prose is never treated as a title, regardless of the rows
+/// below.
 fn looks_like_prose(line: &[u8], delimiter: u8) -> bool {
     line.windows(2).any(|pair| pair == [delimiter, b' '])
         || split_cells(line, delimiter).into_iter().any(is_number)
