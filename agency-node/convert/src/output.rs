@@ -128,7 +128,7 @@ fn parquet_field(column: &Column) -> Result<Arc<Schema>, ParquetError> {
         Type::Double => plain(Physical::DOUBLE),
         Type::Text => plain(Physical::BYTE_ARRAY).with_converted_type(ConvertedType::UTF8),
         Type::Date => plain(Physical::INT32).with_converted_type(ConvertedType::DATE),
-        // Not adjusted to UTC: none of these programs stores a time zone.
+        // Not adjusted to UTC: none of the input formats stores a time zone.
         Type::Timestamp => plain(Physical::INT64)
             .with_logical_type(Some(LogicalType::timestamp(false, TimeUnit::MILLIS))),
     };

@@ -88,8 +88,8 @@ pub fn replay<E: From<EvidenceError>>(
     replay_with(run, StateHashes::Every, visit)
 }
 
-/// Which state hashes of an uncertified simulation a replay compares with the job log. Certified rounds are always
-/// checked in full.
+/// Selects the state hashes that a replay compares with the job log, for a simulation without certificates. Certified
+/// rounds are always checked in full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StateHashes {
     /// The hash after every round.

@@ -96,6 +96,7 @@ fn apply_layout(visitor: &Visitor, address: &str, mut response: Response) -> Res
         return response;
     };
     let offers_sign_in = address == "/" || content.status == StatusCode::UNAUTHORIZED;
+    // `organisation` is set if single sign-on is configured.
     if visitor.portal.organisation.is_some() && visitor.session.is_none() && offers_sign_in {
         content.main = html! { (organisation::sign_in_link(address, None)) (content.main) };
     }

@@ -1,4 +1,4 @@
-//! Variance and correlation of the noise in repeated releases of one dataset.
+//! Variance and correlation of the noise in repeated releases (published noisy sums) of one dataset.
 //!
 //! All estimates use differences between releases, in which the unknown true sum cancels.
 

@@ -132,7 +132,8 @@ impl MutantPipeline {
         let lanes = self.pipeline.vector(&noiseless_call, trainer)?;
         let Some(sampler) = call.noise else { return Ok(lanes) };
         let mut values = operation.from_lanes(&lanes);
-        // Derive a separate key by an arbitrary offset, because the vector's key was already used for sampling.
+        // Derive a separate key by an arbitrary offset, because the key of `vector_seed` was already used to sample the
+        // batch.
         let mut rng = SecretRng::danger_deterministic(
             Seed { neighbour: noise_seed.neighbour + 77, ..noise_seed }.key(),
         );

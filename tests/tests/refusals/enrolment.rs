@@ -62,7 +62,8 @@ fn enrolment_detects_the_portal_port_and_protects_the_proxy_password() {
         .try_enrol(&format!("https://{portal_address}"), &token)
         .refused(&["port serves web pages", "7443"]);
 
-    // The credentials are `user:pass` in Base64. Enrolment stores them in `node.toml`, so only its owner may read it.
+    // The credentials are `user:pass` in Base64. Enrolment stores them in `node.toml`, which must therefore be readable
+    // only by the file's owner.
     let proxy = LossyRelay::proxy(ProxyRule { authorization: Some("Basic dXNlcjpwYXNz".into()) });
     let (proxy_url, token_file) =
         (format!("http://user:pass@{}", proxy.address()), root.path().join("token"));

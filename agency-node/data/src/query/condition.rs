@@ -13,7 +13,8 @@ pub(super) enum Condition {
     Any(Vec<Condition>),
     Not(Box<Condition>),
     Compare(usize, Comparison, f64),
-    /// A column, and for each of its listed values whether it matches.
+    /// A column's index, and one flag for each value that the query declares for that column: whether the value is in
+    /// the `IN` list.
     In(usize, Vec<bool>),
     Missing(usize),
 }

@@ -6,8 +6,8 @@ use super::{parquet_parts, record_file_name};
 use crate::error::{DataError, line_prefix};
 
 impl DataError {
-    /// Adds the file's path to the error. For a folder with one record per file, the line number is replaced by that
-    /// file's name.
+    /// Adds the file's path to the error. For a folder with one record per file, the line number is replaced by the
+    /// name of the file that holds the faulty record.
     pub fn with_file(self, path: &Path) -> Self {
         if let Self::Io { source, .. } = self {
             return Self::Io { path: path.to_owned(), source };

@@ -53,9 +53,9 @@ impl Zone {
     pub(crate) fn offsets(&self, instants: Range<i64>) -> Vec<(i64, i64)> {
         let Some(zone) = &self.0 else { return Vec::new() };
         let offset = |instant: i64| self.local_seconds(instant) - instant;
-        // Probe the offset at each transition that the time zone database lists, and once a day. Daily probes suffice
-        // for the yearly rule that applies after the listed transitions, because its transitions are more than a day
-        // apart.
+        // Probe the offset at each transition that the time zone database lists, and at one-day steps through the
+        // range. Daily probes suffice for the yearly rule that applies after the listed transitions, because its
+        // transitions are more than a day apart.
         let listed_transitions = TimeZone::as_ref(zone)
             .transitions()
             .iter()

@@ -13,8 +13,8 @@ use crate::state::storage::Change;
 pub enum Clock {
     /// Show the system time and the latest time that this node has observed.
     Show(DataDirArg),
-    /// Accept the system time although the node has observed a later one from a wrong clock. The daemon must be
-    /// stopped. Approvals that expired only by the wrong time become valid again.
+    /// Set the node's time back to the system time, after you have corrected a system clock that was ahead. The daemon
+    /// must be stopped. Approvals that expired only because the clock was ahead become valid again.
     Accept(DataDirArg),
 }
 

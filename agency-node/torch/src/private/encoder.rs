@@ -66,7 +66,7 @@ impl Encoder {
         Self::with_prefix(parameters, "", options)
     }
 
-    /// As [`Encoder::new`], with a prefix before every name.
+    /// As [`Encoder::new`], with `prefix` before every parameter's name.
     ///
     /// # Errors
     /// As [`Encoder::new`].

@@ -198,8 +198,8 @@ impl OptimiserState {
     }
 }
 
-/// Shuffles with the Fisher-Yates algorithm. Each index is drawn by multiplying a 64-bit word by the range, with a bias
-/// below `n / 2^64`. That suffices for a baseline, but must not be used for privacy.
+/// Shuffles with the Fisher-Yates algorithm. Each index is drawn from `0..n` as `(word * n) >> 64` for a random 64-bit
+/// `word`, with a bias below `n / 2^64`. That suffices for a baseline, but must not be used for privacy.
 fn shuffle<T>(items: &mut [T], rng: &mut ChaCha20Rng) {
     for i in (1..items.len()).rev() {
         let wide = u128::from(rng.next_u64()) * (i as u128 + 1);

@@ -99,8 +99,8 @@ impl<'a> ForestProbe<'a> {
     }
 
     /// Yields, for each source row, the raw outputs when all rows take that row's value in `column`. A tree is
-    /// evaluated again only when the next value takes a different branch in it, which for ascending values happens once
-    /// per split.
+    /// evaluated again only when the next value takes a different branch in it, which for ascending values happens at
+    /// most once for each of the tree's splits on `column`.
     ///
     /// # Panics
     /// If the column or a source row does not exist.

@@ -35,7 +35,8 @@ pub enum StudyCommand {
         /// Print a study file template. Nothing is sent.
         #[arg(long, conflicts_with = "file")]
         new: bool,
-        /// The study's project, or `none`. Default: the project in the file, or your only matching project.
+        /// The name of the study's project, or the word `none` for no project. Default: the project in the study file,
+        /// or else your only open project that covers the study's dataset and agencies.
         #[arg(long)]
         project: Option<String>,
     },

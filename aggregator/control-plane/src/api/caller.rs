@@ -12,8 +12,8 @@ use crate::view::LOCAL;
 /// The gRPC metadata key in which a local command states its account.
 const ACCOUNT_KEY: &str = "account-bin";
 
-/// Maximum length in characters of the claimed account name. Under `sudo`, it names both the login account and the
-/// effective one.
+/// Maximum length in characters of the claimed account name. Under `sudo`, the claimed name includes both the login
+/// account and the effective one.
 const MAX_ACCOUNT_CHARS: usize = 200;
 
 /// The caller's account. This extension is present only in requests that arrived through [`crate::api::local`].

@@ -8,7 +8,8 @@ use crate::error::OperationError;
 use crate::unix_now;
 use crate::view::View;
 
-/// Closes one of `submitter`'s studies, or any study for an operator. Returns it with notes for the user.
+/// Closes one of `submitter`'s studies, or any study if `submitter` is an operator. Returns the study's status from
+/// before the closure, with notes for the user.
 ///
 /// # Errors
 /// [`OperationError::Refused`] if the study has ended or belongs to another user, and as [`status`].

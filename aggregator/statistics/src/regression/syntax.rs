@@ -47,7 +47,8 @@ impl Expression {
         error_at(self.position, problem)
     }
 
-    /// Appends the names of the columns in the expression, and returns whether it contains a `.`.
+    /// Appends the names of the columns in the expression, and returns whether the expression contains the term `.`
+    /// (all other columns).
     pub fn collect_columns(&self, names: &mut Vec<String>) -> bool {
         match &self.node {
             Node::Name(name) if !names.contains(name) => names.push(name.clone()),

@@ -1,4 +1,4 @@
-//! A radix-2 complex fast Fourier transform, as needed for composition.
+//! A radix-2 complex fast Fourier transform, for composing privacy loss distributions by convolution.
 //!
 //! The forward transform produces frequencies in bit-reversed order, and the backward transform expects that order,
 //! which does not affect pointwise operations. No FFT library is used, because one that supports every length takes

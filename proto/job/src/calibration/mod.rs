@@ -1,9 +1,9 @@
 //! Recalibration: the last training rounds of a private job fit a scale and a shift of the model's scores.
 //!
 //! Gradient clipping shortens the gradients of the rare class more than those of the common class, so a trained model
-//! underestimates the rare class. Noise and short training make it overconfident or underconfident. The correction is
-//! `scale * score + shift[output]`: Platt scaling (Platt 1999, "Probabilistic outputs for support vector machines"),
-//! and with several classes temperature scaling with a bias per class.
+//! underestimates the rare class. Noise and short training make the model overconfident or underconfident. The
+//! correction is `scale * score + shift[output]`: Platt scaling (Platt 1999, "Probabilistic outputs for support vector
+//! machines"), and with several classes temperature scaling with a bias per class.
 //!
 //! The privacy accountant, the budget ledger and the protocol treat a calibration round as a training round: it has the
 //! same sampling rate, clip norm, vector length and noise. Only each record's contribution differs ([`Statistic`]). The
@@ -30,7 +30,8 @@ const MAX_DEFAULT_ROUNDS: u32 = 12;
 /// Weight of the residual in a [`Statistic::Slope`] round.
 pub const SLOPE_WEIGHT: f64 = 0.9;
 
-/// Weight of that residual's derivative. The squares of both weights add up to less than 1.
+/// Weight of that residual's derivative. `SLOPE_WEIGHT^2 + DERIVATIVE_WEIGHT^2 < 1`, so a record's vector has an L2
+/// norm below 1.
 pub const DERIVATIVE_WEIGHT: f64 = 0.43;
 
 /// Factor applied to the derivative before it is clamped to between 0 and 1. The unscaled derivative is below 0.3 for
@@ -57,14 +58,14 @@ pub enum Response {
 /// most 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Statistic {
-    /// Label totals. A record adds 1 to its class, 1 for a continuous target, or its count or event indicator capped
-    /// at 1.
+    /// Label totals. With classes, a record adds 1 to its class's total. Otherwise there is one total, to which a
+    /// record adds 1 (continuous target), `min(count, 1)` (count target) or its event indicator (time to an event).
     Totals,
     /// Prediction minus label for each output, divided by [`Response::residual_bound`].
     Residuals,
     /// Two values: the residual of the output that is furthest above its centre (the best constant model's score), and
     /// that residual's derivative with respect to the logarithm of the scale. With one output, the residual is
-    /// multiplied by the sign of the score's distance from the centre.
+    /// multiplied by the sign of `score - centre`.
     Slope,
 }
 
@@ -245,7 +246,7 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
             "must be 0, or at least 2 and fewer than training.rounds",
         );
         if let Err(reason) = check_support(spec) {
-            mistakes.report(field, format!("{reason}: set it to 0"));
+            mistakes.report(field, format!("{reason}: set calibration_rounds to 0"));
         }
     }
     mistakes.into_result()
@@ -259,7 +260,7 @@ fn check_support(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str
     }
     if training.local.is_some() || privacy.adaptive_clip.is_some() || privacy.compact.is_some() {
         return Err(
-            "is not possible with training.local, privacy.adaptive_clip or privacy.compact",
+            "recalibration is not possible with training.local, privacy.adaptive_clip or privacy.compact",
         );
     }
     if spec.evaluation.is_some_and(|evaluation| evaluation.selects_model()) {

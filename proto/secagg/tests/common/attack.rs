@@ -2,7 +2,8 @@
 //! party is blamed.
 //!
 //! The default cluster has five nodes, of which one may be corrupt, so `quorum = shamir_t = u_min = 4`. The six-node
-//! cluster has the same thresholds, so that a quorum remains after a disputing pair is evicted.
+//! cluster has the same thresholds, so that a quorum remains after two nodes in a dispute with each other are both
+//! evicted.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,20 +1,21 @@
 //! Parses and writes the legacy status messages that older released versions depend on.
 //!
 //! The parsers derive a typed reason from an old database row, an older peer or a signed log entry, which contain only
-//! a message. The writers produce a message that older versions can parse, however the current message is worded. This
-//! is the only module that may match the wording of a job's status, and **no literal in it may ever be reworded**.
+//! a message. The writers produce a message that older versions can parse, regardless of the current version's wording.
+//! This is the only module that may match the wording of a job's status, and **no literal in it may ever be reworded**.
 //!
 //! A job's *step* is its progress message. The less obvious literals mean:
 //!
 //! - "every agency is there": all agencies are connected, but no job slot is free.
 //! - "not yet": the agencies that follow have deferred the job.
 //! - "stands still": the job is stalled because the aggregator cannot write its state.
-//! - "technical problem there": the agency has a technical problem. This replaces the refusal code.
+//! - "technical problem there": the agency has a technical problem. This text replaces the refusal code.
 //! - "this job has ended here before": the job has already ended at this node.
 
 use super::{AgencyRefusal, EndReason, RefusalReason, WaitReason};
 use crate::session::{JobOutcome, RefusalCode, RefusalDetail};
 
+/// Prefix of the status of a job that a user has put on hold.
 const HELD: &str = "held back: ";
 const MISSING: &str = "waiting for agencies with dataset ";
 const OUTDATED: &str = "waiting for a newer agency-node at ";

@@ -38,7 +38,7 @@ const FOLDER: &str = "tinyshakespeare";
 /// The options of `simulate language`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// Folder with tinyshakespeare in it, or that folder itself.
+    /// The folder `tinyshakespeare`, or its parent folder.
     #[arg(long, value_name = "DIR")]
     pub data: PathBuf,
     /// Results folder.
@@ -58,7 +58,7 @@ pub struct Options {
 /// Runs the benchmark, and returns the table of results.
 ///
 /// # Errors
-/// A raw file that is missing or damaged, or cells that failed.
+/// A raw file that is missing or damaged, or a failed run of the sweep.
 pub fn run(
     options: &Options,
     trainer: TrainerKind,

@@ -25,7 +25,7 @@ pub(crate) const MAX_MESSAGE: usize = 200;
 pub(crate) struct Explanation<'a> {
     /// For the agency's audit log. If it is empty, the message takes its place.
     pub(crate) reason: &'a str,
-    /// For the requester; may be empty. It leaves the agency.
+    /// For the requester; may be empty. Unlike `reason`, this text is sent outside the agency.
     pub(crate) message: &'a str,
 }
 
@@ -72,13 +72,14 @@ pub(crate) async fn submit_approval(
 fn reject_study_only_terms(terms: ApprovalTerms<'_>) -> anyhow::Result<()> {
     ensure!(
         !terms.any_version,
-        "--any-version is for studies: a job is approved for one version only"
+        "--any-version is for studies: a job is approved for one dataset version only"
     );
-    ensure!(!terms.own_networks, "--own-networks is for studies: a job has one network at most");
+    ensure!(!terms.own_networks, "--own-networks is for studies: approving a job also approves its custom neural network");
     Ok(())
 }
 
-/// Resolves a hash prefix to a request's full hash, and to its study if it is one.
+/// Resolves a hash prefix to a request's full hash, and also returns the study if the request is a study rather than a
+/// job.
 pub(crate) async fn resolve(
     context: &CommandContext,
     prefix: &str,
@@ -294,7 +295,8 @@ pub(crate) async fn withdraw_approval(
     Ok(format!("the approval by {steward} is revoked; {consequence}"))
 }
 
-/// Ends the running jobs of a study or project, even if it is approved again before the daemon notices.
+/// Ends the running jobs of a study or project by revoking each job. The jobs therefore end even if the study or
+/// project is approved again before the daemon notices its refusal.
 async fn end_study_jobs(
     context: &CommandContext,
     offered: &OfferedStudy,
@@ -302,6 +304,7 @@ async fn end_study_jobs(
 ) -> anyhow::Result<()> {
     let (study, hash) = (&offered.study, offered.hash.as_str());
     let belongs_to_study = |spec: JobSpec| {
+        // A charter is the study that an agency approves to join a project.
         if study.charter {
             spec.project == study.project && spec.dataset == study.dataset
         } else {

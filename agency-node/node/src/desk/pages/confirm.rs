@@ -40,6 +40,7 @@ pub async fn confirm(
                 )
                 .await
             }
+            // `text` is the new dataset card, and `before` is the card that was current at the steward's preview.
             Purpose::Card { dataset, text, before } => {
                 let context = desk_request.context().await?;
                 desk_request.check_dataset(&context, &dataset)?;

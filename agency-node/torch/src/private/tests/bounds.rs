@@ -1,5 +1,5 @@
-//! Tests that a privacy unit's clipped gradient never exceeds the clip norm, even if the terms of its sequence
-//! positions nearly cancel.
+//! Tests that a privacy unit's clipped gradient never exceeds the clip norm, even if the gradient's contributions from
+//! different sequence positions nearly cancel.
 
 use proptest::prelude::*;
 use tch::{Kind, Tensor};

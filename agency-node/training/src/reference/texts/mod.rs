@@ -73,7 +73,7 @@ struct TextClassifier {
     /// Number of leading blocks without adapters.
     frozen_blocks: usize,
     sizes: Sizes,
-    /// Whether texts that miss the base model's cache of frozen-block outputs are added to it.
+    /// Whether, after a cache miss, the frozen blocks' output for the text is added to the base model's cache.
     writes_cache: bool,
 }
 
@@ -93,7 +93,8 @@ struct Pass {
 }
 
 impl TextClassifier {
-    /// Computes the input of the first block with adapters. If only the head is trained, this is the mean-pooled row.
+    /// Computes the input of the first block with adapters. If no block has adapters, computes the head's input
+    /// instead: the mean of the last block's output over the tokens.
     fn run_frozen_blocks(&self, tokens: &[u32], out: &mut Panels<f32>) {
         if self.frozen_blocks == 0 {
             return self.base.embed(tokens, out);
@@ -202,7 +203,8 @@ impl Network for TextClassifier {
         pass.read_tokens(text, self.base.vocabulary_size);
         pass.mean.clear_row(0);
         if pass.is_valid_text {
-            // Reuse the gradient buffer, which also gives it the shape that the backward pass needs.
+            // Reuse the gradient buffer for the activations. That also gives the buffer the shape that the backward
+            // pass needs.
             let mut activations = std::mem::take(&mut pass.output_gradient);
             self.run_frozen_blocks(&pass.tokens, &mut activations);
             let blocks = self.base.blocks[self.frozen_blocks..].iter().zip(&weights.blocks);

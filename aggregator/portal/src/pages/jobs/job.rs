@@ -131,10 +131,11 @@ fn costs(spec: &JobSpec, metrics: &anyhow::Result<JobMetrics>) -> Section {
 }
 
 /// Renders the learning curve with the first available metric of AUC, accuracy, share of variance explained, mean
-/// absolute error and squared error. Warnings about features and unreliable metrics appear above it, even without
-/// evaluations. `awaits_curve` is true for an open job with evaluation rounds.
+/// absolute error and squared error. Warnings about features and unreliable metrics appear above the curve, and are
+/// shown even if there is no curve yet. `awaits_curve` is true for a waiting or running job with evaluation rounds.
 fn quality(metrics: &JobMetrics, awaits_curve: bool) -> Markup {
     let measured = || metrics.evaluations.iter().filter_map(|point| point.measured.as_ref());
+    // The field `misses`, used below, holds the regression metrics.
     let has_metric = |select_metric: fn(&EvaluationMetrics) -> Option<Interval>| {
         measured().any(|m| select_metric(m).is_some())
     };

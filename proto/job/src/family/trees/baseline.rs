@@ -2,8 +2,8 @@
 //!
 //! The hazard is constant within each interval (Holford 1980, "The analysis of rates and of survivorship using
 //! log-linear models"), so it is estimated as events divided by exposure. The trees learn a single score per record,
-//! which scales this baseline. On public datasets, a single score ranks records as accurately as a separate output per
-//! interval, which would spread the noise over many outputs. Only `+ - * /` on f64 are used, in a fixed order.
+//! which scales this baseline. On public datasets, a single score ranks records as accurately as one output per
+//! interval does, and avoids spreading the noise over many outputs. Only `+ - * /` on f64 are used, in a fixed order.
 
 use super::estimates::{MIN_SHARE, PRIOR};
 
@@ -11,8 +11,8 @@ use super::estimates::{MIN_SHARE, PRIOR};
 pub(super) const INITIAL_HAZARD: f32 = 0.1;
 
 /// Estimates each interval's cumulative hazard and returns the fraction of records with an event. `sums` holds the
-/// number of records last observed at each end point, starting at time 0, followed by the events per interval. `noise`
-/// is the standard deviation of each value.
+/// number of records last observed at each end point (time 0, then the end of each interval), followed by the events
+/// per interval. `noise` is the standard deviation of the noise in each element of `sums`.
 pub(super) fn estimate(sums: &[f64], noise: f64, baseline: &mut [f32]) -> f32 {
     let (last_observed, events) = sums.split_at(baseline.len() + 1);
     // A record last observed at or after an end point was at risk throughout the preceding interval.

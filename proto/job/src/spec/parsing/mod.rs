@@ -1,4 +1,5 @@
-//! Parses a job file into a specification, reporting all mistakes at once. Each section validates its own bounds.
+//! Parses a job file into a specification, reporting all mistakes at once. The allowed range of each setting is checked
+//! by the `validate` method of its section's type.
 
 use serde::de::DeserializeOwned;
 
@@ -29,6 +30,7 @@ impl JobSpec {
 
 /// Adds the validation errors of the parseable sections to the errors that prevented parsing the whole file.
 fn add_validation_errors(parse_error: tributary_settings::SettingsError) -> SpecError {
+    // The repaired file is the readable part of the job file, with typos corrected.
     let tributary_settings::SettingsError { mistakes, repaired: repaired_file } = parse_error;
     let mut errors = Mistakes::new(mistakes);
     let text = toml::to_string(&repaired_file).unwrap_or_default();

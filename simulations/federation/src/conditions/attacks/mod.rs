@@ -50,8 +50,8 @@ pub enum AttackKind {
     },
     /// The attacker's vector is multiplied, so that it outweighs the others (Bagdasaryan et al. 2020, section 4.2).
     Scale {
-        /// The multiplier. The default is the number of agencies divided by the number of attackers. It replaces the
-        /// shared model with the attackers' model once the honest updates are near zero.
+        /// The multiplier. The default is the number of agencies divided by the number of attackers. That default
+        /// replaces the shared model with the attackers' model once the honest updates are near zero.
         factor: Option<f64>,
     },
     /// The attacker's vector is negated (Li, Xu, Chen, Giannakis and Ling 2019, "RSA: Byzantine-robust
@@ -93,8 +93,8 @@ impl Attack {
             return Ok(());
         }
         Err(format!(
-            "attacks: {missing} free riders add no noise, and mode {:?} tolerates at most {max_missing}: use fewer, \
-             or raise `corrupt_fraction` under [secure_aggregation] of the job",
+            "attacks: {missing} free riders add no noise, and mode {:?} tolerates at most {max_missing} of them: \
+             use fewer free riders, or raise `corrupt_fraction` under [secure_aggregation] of the job",
             mode.name()
         ))
     }

@@ -1,4 +1,5 @@
-//! Saves the agencies' client state, in one file per round from which a run can resume.
+//! Saves the agencies' client state: what each keeps privately between rounds, such as its SCAFFOLD control variate.
+//! Each file holds all agencies' states after one round, so that a run can resume from that round.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,7 @@ use crate::error::{SimulationError, replace_file};
 /// Each agency's client state, in roster order.
 pub type ClientStates = Vec<Option<Vec<f32>>>;
 
-/// Prefix of the file names, followed by the number of rounds.
+/// Prefix of the file names, followed by the number of completed rounds.
 const FILE_PREFIX: &str = "own-";
 /// Length of the checksum at the start of each file.
 const HASH_BYTES: usize = 32;

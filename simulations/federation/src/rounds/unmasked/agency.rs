@@ -23,6 +23,7 @@ pub struct Agency {
     /// The survivor count for which to presample noise: that of the last attempt whose plan set `fallback_survivors`,
     /// or `u16::MAX` (the whole cohort) if there was no such attempt since the start or the last crash.
     last_survivors: u16,
+    /// Whether the node is running: false from a crash until the restart.
     up: bool,
 }
 

@@ -14,7 +14,8 @@ pub struct Tables {
     validation: bool,
     /// Each agency's name, with its training and evaluation rows.
     silos: Vec<(String, [String; 2])>,
-    /// Number of training rows seen so far in each group (a writer or an agency).
+    /// Number of training rows seen so far in each group (an agency or, in handwriting data, the person who wrote the
+    /// characters).
     training_counts: BTreeMap<u32, usize>,
 }
 
@@ -30,7 +31,8 @@ impl Tables {
         Self { header, validation, silos: silos.collect(), training_counts }
     }
 
-    /// Adds a row to an agency. Validation rows are counted separately within each `group`.
+    /// Adds a row to the agency with index `silo`. `held_out` marks a test row. With `validation`, every fifth training
+    /// row of each `group` becomes an evaluation row.
     pub fn push(&mut self, silo: usize, group: u32, held_out: bool, row: &str) {
         let training_count = self.training_counts.entry(group).or_default();
         let is_evaluation = if self.validation { *training_count % 5 == 4 } else { held_out };

@@ -1,7 +1,7 @@
 //! PostgreSQL's types and SQL constants, for query pushdown.
 //!
-//! The node parses every cell from its text. The expressions here give the same value in the database as that text
-//! gives at the node.
+//! The node parses every cell from its text. Each SQL expression here evaluates to the value that the node would get by
+//! parsing the cell's text.
 
 use tributary_data::query::pushdown::CellType;
 use tributary_value::calendar::Moment;
@@ -52,8 +52,8 @@ impl Type {
         }
     }
 
-    /// Returns an expression that compares as the cell's text does. Ordinary equality differs: 1.0 equals 1.00, and `a`
-    /// may equal `A`.
+    /// Returns an expression that compares as the cell's text does. SQL's `=` on the cell itself would not: 1.0 equals
+    /// 1.00, and under some collations `a` equals `A`.
     pub(super) fn text_key(self, cell: &str) -> String {
         match self {
             Self::Integer | Self::Date | Self::Timestamp | Self::Instant | Self::Plain => {
@@ -71,8 +71,8 @@ impl Type {
         match self {
             // Cast through text, so that the value is 0.1 and not 0.100000001490116.
             Self::Single => format!("{cell}::text::float8"),
-            // The cast fails for numbers that would round to 0 or infinity, so those are handled separately, starting
-            // at the rounding midpoints.
+            // The cast fails for numbers that would round to 0 or infinity, so `CASE` handles those. The two limits are
+            // the exact magnitudes at which rounding to `f64` starts to give 0 or infinity.
             Self::Numeric => {
                 // Half of the smallest positive `f64`, 2^-1074, whose exact decimal form has 1074 places.
                 let underflow_limit = format!("{:.1074} * 0.5", f64::from_bits(1));
