@@ -1,9 +1,9 @@
 //! Deterministic train/holdout split, which depends only on the record itself or on its person.
 //!
 //! Each record gets a *split key*: a hash of its content and of the number of identical records before it. Records with
-//! the smallest keys are held out. Adding a record can therefore change only the keys of identical records, which are
-//! interchangeable. Duplicates are split like other records, and a person's records stay together. The split uses no
-//! secret, and privacy does not rely on its randomness.
+//! the smallest keys are held out. Adding a record can change only the keys of records that are identical to it, which
+//! are interchangeable. Duplicates are split like other records, and a person's records stay together. The split uses
+//! no secret, and privacy does not rely on its randomness.
 //!
 //! A record's content is the part that the job reads, so jobs with different columns, bounds or groups hold out
 //! different records, and one job may train on another's holdout set. Only jobs that read the same content, or name the
@@ -23,7 +23,7 @@ pub(crate) fn split_keys(count: usize, content: impl Fn(usize, &mut Vec<u8>)) ->
 }
 
 /// Computes split keys in `parts` partitions (at most 256). Identical units fall into the same partition, so duplicate
-/// counts can be dropped after each one and memory does not grow with the table.
+/// counts can be dropped after each partition and memory does not grow with the table.
 fn partitioned_split_keys(
     parts: usize,
     count: usize,

@@ -71,7 +71,7 @@ fn three_million_rows_are_streamed() {
     println!("a file of {:.1} MB", std::fs::metadata(&path).unwrap().len() as f64 / 1e6);
     let start = Instant::now();
     assert_eq!(check_structure(&path).unwrap(), 3_000_000);
-    print_progress("checked as when it is registered", start);
+    print_progress("structure checked, as for registering a dataset", start);
 
     let mapping = Mapping::parse(MAPPING).unwrap();
     let start = Instant::now();

@@ -1,7 +1,8 @@
 //! An in-memory cache of the output of a network's frozen layers for each record.
 //!
 //! A cached value depends only on one record and the public frozen weights, so it may outlive a round. Each record is
-//! computed separately and cannot depend on another. Records that do not fit are recomputed on every use.
+//! computed separately and cannot depend on another. Outputs for which the cache has no room are recomputed on every
+//! use.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,7 +26,7 @@ pub struct FrozenCache {
 
 impl FrozenCache {
     /// Opens the cache that all trainers with this `name` share. The name must identify everything besides the record
-    /// that the values depend on. The cache is freed with its last user.
+    /// that the values depend on. The cache is freed when its last handle is dropped.
     pub(crate) fn shared(name: String) -> Self {
         static STORES: Mutex<BTreeMap<String, Weak<Store>>> = Mutex::new(BTreeMap::new());
         let mut stores = STORES.lock().unwrap_or_else(PoisonError::into_inner);

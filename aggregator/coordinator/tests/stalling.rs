@@ -261,7 +261,7 @@ fn waiting_does_not_shorten_a_suspension() {
     f.nodes[4].mute = false;
     f.disconnect(1);
     f.run(ALL_EVENTS);
-    // The late agency would now be invited for lack of others, but the cohort is still too small.
+    // A suspended agency is invited if too few others are connected, but here the cohort is too small even with it.
     f.advance_clock(TIMEOUTS.step);
     assert_eq!(f.coordinator.progress().phase, JobPhase::Waiting);
     f.connect(0);

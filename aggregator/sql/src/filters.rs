@@ -2,7 +2,8 @@
 //!
 //! SQL has three-valued logic: an incomparable cell such as `K` (kindergarten) in a column of school grades is neither
 //! above 6 nor at most 6. A filter that tests membership in a value list (`Filter::In`) has only two outcomes, so each
-//! condition carries an explicit negation where that differs from its complement.
+//! condition carries an explicit negation if SQL's `NOT condition` matches fewer rows than the complement of the
+//! condition's filter.
 
 use std::collections::BTreeMap;
 

@@ -5,12 +5,15 @@ use super::{Accountant, JobPrivacy, Part};
 use crate::accountant::{GaussianLimit, Price, RdpCurve, epsilon};
 use crate::error::DpError;
 
-/// Computes a job's epsilon after some of its releases, at the delta that remains for its noise.
+/// Computes a job's epsilon after some of its releases, at the delta that remains after subtracting the rounding,
+/// sampler, masking and cryptography terms (`DeltaTerms::remaining`).
 #[derive(Debug, Clone)]
 pub struct RunningEpsilon {
     delta: f64,
     kinds: Vec<SeriesCost>,
-    /// With the loss-distribution accountant: the whole job's epsilon, and the limit under which releases are priced.
+    /// With the loss-distribution accountant: the whole job's epsilon, and the Gaussian differential privacy limit that
+    /// corresponds to that epsilon and `delta`. The limit converts releases to prices in `mu^2`, and a total price back
+    /// to an epsilon.
     job_bound: Option<(f64, GaussianLimit)>,
 }
 
@@ -75,12 +78,14 @@ impl RunningEpsilon {
                 }
             }
         }
+        // A privacy unit is either trained on or held out, so take the larger of the two parts' costs.
         let [(curve, paid), (other, other_paid)] = [(&curves[0], paid[0]), (&curves[1], paid[1])];
         let (curve, paid) = (curve.pointwise_max(other), paid.max(other_paid));
         match &self.job_bound {
             None => Ok(epsilon(&curve, self.delta)?.epsilon),
             Some((job_epsilon, _)) if is_complete => Ok(*job_epsilon),
-            // Both the amount paid so far and the whole job's epsilon are valid bounds.
+            // The epsilon of the releases so far, whose total price is `paid`, and the whole job's epsilon are both
+            // upper bounds, so take the smaller.
             Some((job_epsilon, limit)) => Ok(limit.epsilon(paid, self.delta).min(*job_epsilon)),
         }
     }

@@ -38,7 +38,8 @@ pub(crate) fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-/// A folder with an aggregator that has invited the agencies a, b and c, and with their files.
+/// A folder with an aggregator that has invited the agencies a, b and c, and with the table, dataset card and answers
+/// file for their set-up.
 struct SetupFixture(tempfile::TempDir);
 
 impl SetupFixture {

@@ -1,8 +1,8 @@
 //! Profiles the columns of a researcher's own files: their types, bounds and distinct values.
 //!
 //! Profiling is only for users who may see every record. Bounds and values that are read from records would themselves
-//! leak data, so a query to real agencies takes them from public knowledge. This module reads texts as the table
-//! provides them, and applies no mapping.
+//! leak data, so a query to real agencies takes its bounds and values from public knowledge. This module reads texts as
+//! the table provides them, and applies no column mapping.
 
 use super::profile::ProfileContext;
 pub use super::profile::{DistinctLimits, Kind, Profile, Span};

@@ -59,7 +59,7 @@ impl Settings {
 /// Enrols a user with a one-time token, and creates the identity folder.
 ///
 /// # Errors
-/// If the folder is in use, or the aggregator refuses.
+/// If the folder already holds an identity, or the aggregator refuses.
 pub async fn connect(folder: &Path, aggregator: String, token: &str) -> anyhow::Result<()> {
     if folder.join(IDENTITY_FILE).exists() {
         bail!("{} already holds an identity; nothing was changed", folder.display());
@@ -75,7 +75,8 @@ pub async fn connect(folder: &Path, aggregator: String, token: &str) -> anyhow::
 /// aggregator. `authorities` is a file of certificate authorities to trust for the portal in addition to the system's.
 ///
 /// # Errors
-/// If the folder has another identity, the code is not approved, or the aggregator refuses.
+/// If the folder holds an identity from a token or for a different aggregator key, the code is not approved, or the
+/// aggregator refuses.
 pub async fn connect_by_portal(
     folder: &Path,
     portal: &str,

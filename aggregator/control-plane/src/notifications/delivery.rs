@@ -54,8 +54,8 @@ impl<'a> Delivery<'a> {
         Ok(())
     }
 
-    /// Mails a confirmation code to a member's pending address. The code is generated only now, so that the store never
-    /// holds more than its hash.
+    /// Mails a confirmation code to a member's pending address. The code is generated at sending time, not when the
+    /// address is entered, so that the store holds only the code's hash.
     async fn send_code(&mut self, member: &str) -> anyhow::Result<()> {
         let setting = self.store.mail_setting(member).await?;
         let Some(address) = setting.pending_address.filter(|_| !setting.has_code) else {

@@ -22,7 +22,8 @@ use crate::request::visitor::Visitor;
 /// Lifetime of the signed-out cookie in seconds, which exceeds that of providers' sessions.
 const SIGNED_OUT_SECONDS: i64 = 365 * 24 * 3600;
 
-/// Browsers drop a cookie of more than 4096 bytes. With a longer ID token the provider gets only the client ID.
+/// Maximum length of an ID token that is kept in a cookie; browsers drop a cookie of more than 4096 bytes. If the token
+/// exceeds this constant, the sign-out request to the provider carries the client ID but no ID token.
 const MAX_ID_TOKEN_BYTES: usize = 3900;
 
 /// The form that the provider posts for a back-channel logout.

@@ -1,4 +1,5 @@
-//! Audit events in the form sent to targets. Untrusted text is reduced to a single line without links.
+//! Audit events in the form sent to notification targets, such as mail, webhooks and syslog. Untrusted text is reduced
+//! to a single line without links.
 
 use std::time::{Duration, SystemTime};
 
@@ -96,8 +97,8 @@ pub(super) fn safe_text(text: &str) -> String {
     truncate_text(&without_links(&printable(text)), MAX_TEXT_CHARS)
 }
 
-/// Defangs URLs, because a notification carries the daemon's name but may quote untrusted text. Dots are escaped too,
-/// since mail clients turn bare host names into links.
+/// Defangs URLs, because a notification looks trustworthy, coming from the daemon, but may quote untrusted text. Dots
+/// are escaped too, since mail clients turn bare host names into links.
 fn without_links(text: &str) -> String {
     let word = |word: &str| {
         if word.contains("://") || word.to_ascii_lowercase().contains("www.") {

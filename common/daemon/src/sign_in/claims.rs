@@ -5,8 +5,9 @@ use serde_json::Value;
 use super::refusal::{Refusal, one_line};
 use super::settings::ProviderSettings;
 
-/// Maximum number of groups per user, and maximum length of a group name in bytes.
+/// Maximum number of groups per user.
 const MAX_GROUPS: usize = 1000;
+/// Maximum length of a group name, in bytes. Groups with longer names are ignored.
 const MAX_GROUP_BYTES: usize = 1000;
 
 /// Maximum length of an email address, in bytes (RFC 5321, 4.5.3.1.3).
@@ -120,7 +121,8 @@ fn find_claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
 
 fn groups(claims: &Value, claim: &str) -> Result<Vec<String>, Refusal> {
     let mut groups = string_values(find_claim(claims, claim));
-    // A provider that omits the groups refers to them as distributed claims (OpenID Connect Core, 5.6.2).
+    // If a user has too many groups for the token, a provider may omit them and list the claim in `_claim_names` as a
+    // distributed claim (OpenID Connect Core, 5.6.2).
     let is_distributed = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
     if groups.len() > MAX_GROUPS || (groups.is_empty() && is_distributed) {
         return Err(Refusal::TooManyGroups);

@@ -8,9 +8,9 @@ use toml::Value;
 pub enum Texts {
     /// A column of whole texts.
     Plain(String),
-    /// A column of answers, each learned after its prompt.
+    /// A column of answers. The model learns to continue each record's prompt with that record's answer.
     Answers {
-        /// The text before the answer, with columns in braces.
+        /// The text before the answer, in which `{name}` stands for the record's value in the column `name`.
         prompt: String,
         /// The column of answers.
         answer: String,
@@ -49,7 +49,7 @@ impl Texts {
 /// The contents of the job file.
 #[derive(Debug, Clone)]
 pub struct TuningDraft {
-    /// The draft's source, for the comment on the first line.
+    /// The comment on the job file's first line, which says how the draft was generated.
     pub origin: String,
     /// The dataset, which also names the job.
     pub dataset: String,

@@ -6,19 +6,21 @@
 //! rounds. Only `+ - * /` are used, in a fixed order, so all parties compute identical results. The node manages its
 //! own c_i.
 //!
-//! **Only the model update is transmitted.** As in the paper every agency takes the same number K of steps, so the
-//! change of c_i is a public multiple of the change of the model, less c, so every party can compute c from the sum of
-//! the model updates. If each agency's step count K_i depended on the size of its table, the changes of c_i would be
-//! weighted by 1/K_i and would need a second sum. Two differently weighted sums can reveal a single agency's vector:
-//! with K of (10, 10, 1), ten times the second sum less the first is nine times the third agency's vector.
+//! **Only the model update is transmitted.** As in the paper every agency takes the same number K of steps, so c_i
+//! changes by `update_i / (K eta) - c`, where `update_i` is the agency's model update and eta is the public local
+//! learning rate. Every party can therefore compute c from the sum of the model updates. If each agency's step count
+//! K_i depended on the size of its table, the changes of c_i would be weighted by 1/K_i and would need a second sum.
+//! Two differently weighted sums can reveal a single agency's vector: with K of (10, 10, 1), ten times the second sum
+//! less the first is nine times the third agency's vector.
 
 use crate::spec::{LocalSpec, OptimiserKind, PrivacyMode, SpecError, TrainingSpec, require};
 
 /// Minimum local learning rate after decay.
 const MIN_LEARNING_RATE: f64 = 1e-9;
 
-/// Returns the number K of local steps per round, for `epochs` passes over `records`. `records` is the mean declared
-/// record count, excluding held-out and unsampled records, so K is public and the same for all agencies.
+/// Returns the number K of local steps per round, for `epochs` passes over `records`. `records` is the expected size of
+/// an average agency's training sample in one round. It is computed from the declared record counts, so K is public and
+/// the same for all agencies.
 pub(crate) fn local_step_count(local: &LocalSpec, records: f64) -> u32 {
     let batches = (records / f64::from(local.batch_size)).ceil().max(1.0);
     (f64::from(local.epochs) * batches) as u32
@@ -46,10 +48,10 @@ pub(crate) fn power(base: f64, mut exponent: u32) -> f64 {
 
 /// Updates the server's control variate c after a round.
 ///
-/// An agency's c_i changes by `(x - y_i) / (K eta) - c` (line 12, option II), where x is the shared model and y_i the
-/// agency's locally trained model. Hence `c += sum / divisor - share c`. `sums` holds the fixed-point sums of x - y_i,
-/// `divisor` is their scale times `K eta` times the number N of all agencies, and `share` is the fraction of agencies
-/// that survived. As in line 17, c thus remains the mean of all c_i, whichever agencies drop out.
+/// An agency's c_i changes by `(x - y_i) / (K eta) - c` (Algorithm 1, line 12, option II), where x is the shared model
+/// and y_i the agency's locally trained model. Hence `c += sum / divisor - share c`. `sums` holds the fixed-point sums
+/// of x - y_i, `divisor` is the fixed-point scale times `K eta` times the number N of all agencies, and `share` is the
+/// fraction of agencies that survived. As in line 17, c thus remains the mean of all c_i, whichever agencies drop out.
 pub(crate) fn update_control(
     control: &mut [f32],
     sums: impl Iterator<Item = f64>,
@@ -67,7 +69,7 @@ pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), Sp
     let Some(local) = training.local.filter(|local| local.scaffold) else { return Ok(()) };
     let problem = format!(
         "is only for mode \"none\": in mode {:?} the noise of every round would add up in the shared control \
-         variate, which corrects all later steps; leave it out or change privacy.mode",
+         variate, which corrects all later steps; leave out scaffold or change privacy.mode",
         mode.name()
     );
     require(mode == PrivacyMode::None, "training.local.scaffold", problem)?;

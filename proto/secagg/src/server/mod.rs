@@ -40,7 +40,7 @@ pub struct ServerRound {
 }
 
 impl ServerRound {
-    /// Opens an attempt: invites the cohort, which must lie within the epoch's members.
+    /// Opens an attempt: invites the cohort, which must be a subset of the key epoch's members.
     ///
     /// # Errors
     /// [`Fault::Misuse`] if the cohort has fewer nodes than the minimum number of survivors, if one of its nodes is not
@@ -159,8 +159,8 @@ impl ServerRound {
         out
     }
 
-    /// Allows one more concurrent upload, because a slow upload is blocking the rest. Received chunks are kept, so a
-    /// slow link costs scratch space but loses no progress.
+    /// Allows one more concurrent upload, because a slow upload is blocking the rest. The slow upload continues and its
+    /// received chunks are kept, so a slow link costs scratch space but loses no progress.
     pub fn widen_uploads(&mut self) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         if let Stage::Running(stage) = &mut self.stage {
@@ -242,7 +242,7 @@ impl ServerRound {
         }
     }
 
-    /// The context of the attempt.
+    /// Returns the attempt's context: the hash of the roster, key agreement transcript, round view and cohort.
     #[must_use]
     pub fn ctx(&self) -> Digest {
         self.core.ctx

@@ -15,6 +15,7 @@ pub fn section(s: &Summary) -> Markup {
         return Markup::default();
     }
     let (less_is_better, is_language_model) = (s.less_is_better(), s.bits_per_token.is_some());
+    // `amounts` here and `misses` below hold the regression metrics, which exist if the label is a number or a count.
     let names: &[&str] = match (less_is_better, is_language_model) {
         _ if s.amounts.is_some() => {
             &["records", s.metric_name(), "mean absolute error, in standard deviations"]

@@ -33,13 +33,13 @@ pub fn spent(s: &Summary) -> Markup {
             p.note {
                 "Every agency charges its budget ledger before it sends a vector. The curve is the epsilon per "
                 (privacy_unit(s))
-                " after each round, according to the job log; the dashed line is the maximum of the approved plan."
+                " after each round, according to the job log; the dashed line is the largest epsilon that the approved plan allows."
             }
             (PreEscaped(rounds::spent_chart(&s.epsilon_by_round, plan).html("privacy")))
             p {
                 (format!(
                     "The job log shows {} attempts, which cost epsilon {logged:.2}. The privacy statement reports the \
-                     {plan:.2} that the agencies reserved, because only the aggregator vouches for the job log.",
+                     epsilon of {plan:.2} that the agencies reserved, because only the aggregator vouches for the job log.",
                     s.attempts
                 ))
             }
@@ -100,7 +100,7 @@ pub fn guarantees(s: &Summary) -> Markup {
             @if unit == "agency" {
                 p {
                     "An agency's participation is public. Changing one record replaces one contribution with another, \
-                     which counts as two units, so a record's epsilon is that of a group of two."
+                     which counts as two units, so a record's epsilon is that of a group of two agencies."
                 }
             }
             (table("Epsilon by adversary", &columns, &rows))
@@ -119,7 +119,7 @@ pub fn guarantees(s: &Summary) -> Markup {
                 }
                 li { "The aggregator only ever sees sums over at least " (s.min_survivors) " agencies." }
                 @if s.rounds > s.training_rounds {
-                    li { "Means and scales of the inputs were computed the same way, and charged to the budget." }
+                    li { "Means and scales of the inputs were also computed from noisy sums, and charged to the budget." }
                 }
             }
             h3 { "What is not covered" }
@@ -139,7 +139,7 @@ pub fn guarantees(s: &Summary) -> Markup {
                 }
             }
             p.note {
-                "The full statement with every parameter, assumption and deduction is privacy-statement.json; epsilon is a \
+                "The full statement with every parameter, assumption and component of delta is privacy-statement.json; epsilon is a \
                  proven bound, not an estimate."
             }
         }

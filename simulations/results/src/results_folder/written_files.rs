@@ -16,10 +16,10 @@ use tributary_model_files::provenance::sha256;
 
 use super::{FOLDER, files};
 
-/// Hashes by the paths of files in a folder.
+/// Maps a file's path, relative to a folder, to its SHA-256.
 pub type Hashes = BTreeMap<String, String>;
 
-/// Contents of files by their paths in a folder.
+/// Maps a file's path, relative to a folder, to its content.
 pub type Contents = BTreeMap<String, Vec<u8>>;
 
 /// The list of files that one command has written.
@@ -50,7 +50,8 @@ impl WrittenFiles {
         let written = Self::open(command, root)?;
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let document = names.first().map(|name| root.join(name));
-        // Early versions kept no list. If the folder has their JSON result, list the existing results and tables.
+        // Early versions kept no list. If the folder has a JSON result from such a version, add the existing results
+        // and tables to the list, so that they do not count as the user's files.
         if !written.list.exists() && document.is_some_and(|path| is_result_document(&path)) {
             let mut generated = names.clone();
             for folder in FOLDERS {

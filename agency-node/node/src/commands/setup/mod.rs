@@ -167,7 +167,7 @@ impl Steps {
         enrolment.enrol(&token, None).await.map_err(|error| match error.downcast_ref() {
             Some(EnrolError::Token(_) | EnrolError::Refused { .. }) => anyhow::anyhow!(
                 "the invitation cannot be used: {error}. The central team writes a new one with `{reinvite_command}`; then run \
-                 this command again with it. If it was used by anyone outside your agency, tell them immediately"
+                 the set-up with the new invitation. If anyone outside your agency used the old one, tell the central team at once"
             ),
             _ => error,
         })?;
@@ -338,8 +338,9 @@ impl Steps {
         context::audit_command(&storage, "setup", &outcome).await
     }
 
-    /// Pins the roster if it has the `given` fingerprint. Without one, if the policy requires pins that are missing,
-    /// prints the roster and prompts for the fingerprint that the other agencies have confirmed.
+    /// Pins the roster if it has the `given` fingerprint. If `given` is `None`, the policy requires pinned keys and
+    /// some keys are not pinned yet, prints the roster and prompts for the fingerprint that the other agencies have
+    /// confirmed.
     async fn pin_roster(
         &self,
         dir: &DataDir,
@@ -360,7 +361,7 @@ impl Steps {
             }
             print!("\nThe roster:\n{}", roster.to_text(&context.consent.peers));
             let Some(terminal) = self.terminal else { return Ok(()) };
-            let question = "The fingerprint that they all have confirmed (Enter reloads the roster, `later` skips this step)";
+            let question = "The fingerprint that all agencies have confirmed (Enter reloads the roster, `later` skips this step)";
             let answer = terminal.line(question, "")?;
             if answer == "later" {
                 return Ok(());

@@ -1,5 +1,5 @@
-//! Lists pending requests with their reasons: offered jobs that are not running or need approval again, and undecided
-//! studies.
+//! Lists pending requests, and why each is waiting. They are the offered jobs that are not running or need approval
+//! again, and the undecided studies.
 
 use std::fmt;
 

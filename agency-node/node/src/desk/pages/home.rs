@@ -126,7 +126,7 @@ fn renewal_warning(dir: &DataDir, config: &Config) -> Option<String> {
     let overdue_by = now.duration_since(credentials.renewal_due().ok()?).ok()?;
     let expiry = certificate::utc(credentials.not_after().ok()?);
     let remedy = match config.tls {
-        Some(_) => "the agency's own authority has to renew it",
+        Some(_) => "the agency's own certificate authority has to renew it",
         None => "its renewal is overdue, and the daemon's log says why",
     };
     (overdue_by > RENEWAL_GRACE_PERIOD)

@@ -82,7 +82,7 @@ impl FileReceiver {
         create_folder(&out.join(SUMS))
     }
 
-    /// Writes a signed release into an empty folder, because its signature must cover every file there.
+    /// Writes a signed release into an empty folder, because the release's signature must cover every file there.
     ///
     /// # Errors
     /// As for [`Self::save_evidence`], and if the folder is not empty.
@@ -204,8 +204,8 @@ impl StagingArea {
     }
 
     /// Moves the staged files to `out`. The file named `last` (the manifest or the signature) is moved last: a folder
-    /// is invalid without it, so a mixture of two downloads is never accepted. Nothing is synced, because readers
-    /// verify every byte.
+    /// is invalid without it, so a mixture of two downloads is never accepted. No `fsync` is needed, because verifying
+    /// the evidence or release detects any damaged file.
     fn put_in_place(self, mut paths: Vec<String>, out: &Path, last: &str) -> anyhow::Result<()> {
         ensure!(paths.iter().any(|path| path == last), "the download lacks {last}");
         paths.sort_by_key(|path| path == last);

@@ -29,11 +29,13 @@ pub fn error_section(field_error: &FieldError) -> Markup {
     }
 }
 
-/// Renders the review. `draft_notes` are the decisions that were made when the job was drafted.
+/// Renders the review. `draft_notes` are the choices that were made automatically when the job was drafted, and `token`
+/// is the form's CSRF token.
 pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &str) -> Markup {
     let (preview, spec) = (&review.preview, &review.preview.spec);
     let is_refused = !preview.refusals.is_empty() && review.duplicate.is_none();
-    // The job is submitted in the project and under the study that are shown, whatever changes meanwhile.
+    // Put the reviewed project and study into the form, so that submission does not choose them again, possibly with a
+    // different result.
     let shown = JobText {
         toml: job.toml.clone(),
         project: spec.project.as_deref().unwrap_or(NO_PROJECT).to_owned(),

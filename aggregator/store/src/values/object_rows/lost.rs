@@ -14,7 +14,7 @@ pub(super) const NOT_LOST: &str = "object.sha256 NOT IN (SELECT sha256 FROM lost
 /// Maximum number of objects read concurrently. Each has up to 4 MiB.
 pub(crate) const PARALLEL_READS: usize = 16;
 
-/// An object that the state needs and cannot read.
+/// An object (a part of a model or sum) that the aggregator's database refers to, but that is missing or corrupted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LostObject {
     /// The job that needs it.
@@ -54,7 +54,7 @@ impl Store {
     /// Reads every object of one job, or of all, and updates the list of lost ones. Returns how many were read.
     ///
     /// # Errors
-    /// Fails if the object store does not belong to this state or is unreachable, or on a database error.
+    /// Fails if the object store does not belong to this database or is unreachable, or on a database error.
     pub async fn verify_objects(&self, job: Option<&str>) -> Result<usize, StoreError> {
         let select = query(format!("{} WHERE $1 IS NULL OR job = $1", Object::SELECT)).bind(job);
         let referenced = Object::from_rows(&select.fetch_all(&self.pool).await?)?;
@@ -83,7 +83,7 @@ impl Store {
             }
             _ => return read,
         };
-        // A database that cannot be written must not prevent reading. The next read tries again.
+        // A database that cannot be written must not prevent reading. The next read retries the update.
         let _ = update.execute(&self.pool).await;
         read
     }

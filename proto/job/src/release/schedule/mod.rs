@@ -21,7 +21,7 @@ pub struct Schedule {
     pub statistics: bool,
     /// Training rounds.
     pub training: u32,
-    /// Training rounds between two evaluations; `None`: one evaluation at the end, if there is any.
+    /// Training rounds between two evaluations; `None`: a single evaluation at the end, or none if `evaluations` is 0.
     pub every: Option<u32>,
     /// Evaluation rounds.
     pub evaluations: u32,
@@ -113,7 +113,7 @@ impl Schedule {
         rounds.saturating_sub(self.rounds_before_fairness()).min(self.checks)
     }
 
-    /// Training rounds before an evaluation (counted from 0).
+    /// Returns the total number of training rounds before the evaluation with the zero-based index `evaluation`.
     #[must_use]
     pub fn trained_before(&self, evaluation: u32) -> u32 {
         match self.every {
@@ -131,8 +131,8 @@ impl Schedule {
     }
 
     /// Returns the number of evaluation attempts for which privacy budget is reserved. A round may take up to
-    /// `max_attempts`, and the whole job has `spare` extra attempts. A single evaluation gets all of its attempts;
-    /// several evaluations share the spare ones.
+    /// `max_attempts`, and the whole job has `spare` extra attempts. Each evaluation gets one attempt, and all of them
+    /// share `max(spare, max_attempts - 1)` retries, up to a total of `evaluations * max_attempts` attempts.
     #[must_use]
     pub fn evaluation_attempts(&self, max_attempts: u16, spare: u32) -> u32 {
         let max_total = self.evaluations.saturating_mul(u32::from(max_attempts));

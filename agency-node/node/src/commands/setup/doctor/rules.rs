@@ -59,7 +59,8 @@ impl Examination<'_> {
     }
 
     fn check_budget(&self, report: &mut Report, name: &str, budget: &BudgetStatus) {
-        // `committed` includes reservations. While there are any, a job may still release some of the budget.
+        // `committed` covers both spent and reserved budget. Report nothing while some is reserved, because a job may
+        // not use all of its reservation.
         if budget.left <= 0.0 && budget.committed <= budget.spent {
             let message = format!("the privacy budget of {name} is spent, and cannot be raised");
             report
@@ -147,9 +148,9 @@ impl Examination<'_> {
             let consequence = if operation.is_query() {
                 "no query or statistical analysis is answered"
             } else if auto_approved.is_some_and(|all| all.contains(&operation)) {
-                "its entry in [approval.auto] has no effect"
+                "listing that operation in [approval.auto] has no effect"
             } else if !operation.compares_groups() && !policy.model_families.is_empty() {
-                "the usual jobs for its `model_families` are refused"
+                "typical training jobs are refused, although `model_families` allows models"
             } else {
                 continue;
             };
