@@ -1,9 +1,9 @@
 //! The order in which training jobs reserve privacy budget and memory at nodes, and deadlock detection for nodes that
 //! ignore this order.
 //!
-//! Offers carry a rank, and a node preempts a job that has not begun in favour of a job with a lower rank. Nodes of
-//! earlier releases ignore ranks, so jobs can still deadlock at them: [`find_deadlock`] selects the job to end. This
-//! module must stay independent of sessions, clocks and the store.
+//! Offers carry a rank, and a node preempts a job that has not begun in favour of a job with a lower rank. Nodes that
+//! run earlier software versions ignore ranks, so jobs can still deadlock at them: [`find_deadlock`] selects the job to
+//! end. This module must stay independent of sessions, clocks and the store.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,8 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Returns whether this job's acceptance deadline restarts, because `other` may be keeping its agencies busy.
+    /// Returns whether this job waits for `other`, which may be keeping this job's agencies busy. If so, the deadline
+    /// by which agencies must accept this job restarts.
     ///
     /// A job never waits for a younger one that is blocked too, so no two jobs extend each other's deadline for ever.
     pub fn waits_for(&self, other: &Self) -> bool {
@@ -128,9 +129,9 @@ mod tests {
             (&[("a", "b"), ("b", "c"), ("c", "a")], Some(2)),
             // The youngest job waits for the two deadlocked jobs, but is not part of their cycle.
             (&[("a", "b"), ("b", "a"), ("c", "ab")], Some(1)),
-            // The younger job waits for a data steward, and has a deadline.
+            // The younger job waits for a data steward, not for another job, and that wait has a deadline.
             (&[("a", "b"), ("b", "")], None),
-            // The first job also holds agency b. It is not blocked, so it may free that agency.
+            // The first job also holds agency b. That job is not blocked, so it may free that agency.
             (&[("b", ""), ("a", "b"), ("b", "a")], None),
             // Agency c is busy for a local reason, not because of these jobs.
             (&[("a", "c"), ("b", "c")], None),

@@ -1,4 +1,5 @@
-//! Every command line of the released programs still parses, and means the same when it is spelled for `tributary`.
+//! Every command line that released versions of the separate programs (such as `simulate` and `aggregator`) accepted
+//! still parses, and means the same when it is rewritten as a `tributary` command.
 
 use clap::error::ErrorKind;
 use tributary_cli::respell_commands;

@@ -1,4 +1,4 @@
-//! The public parameters of one kind of release, and their domains.
+//! The public parameters of one kind of release (a noisy sum over the nodes), and their valid ranges.
 
 use serde::{Deserialize, Serialize};
 
@@ -35,34 +35,35 @@ impl NoiseScope {
 pub struct ReleaseParameters {
     /// L2 clip norm of one privacy unit's contribution, before scaling to integers.
     pub clip_norm: f64,
-    /// Coordinates d of the vector.
+    /// The number d of coordinates in the vector.
     pub dimension: usize,
-    /// Noise multiplier z: standard deviation of the honest noise over the sensitivity.
+    /// Noise multiplier z: the standard deviation of the honest nodes' combined noise, divided by the sensitivity.
     pub noise_multiplier: f64,
     /// Poisson sampling rate q in (0, 1].
     pub sampling_rate: f64,
     /// Cohort size n: the number of invited nodes.
     pub cohort: u16,
-    /// The number of survivors t that `sigma_local` is calibrated for. Nodes unmask no sum over fewer vectors with that
-    /// noise share.
+    /// The number of survivors t for which each node's noise share (`sigma_local`) is calibrated. In an attempt that
+    /// uses this noise share, nodes refuse to unmask a sum of fewer than t vectors.
     pub min_survivors: u16,
     /// If set, an attempt may be calibrated for fewer survivors, down to this number (u_min), with a larger noise share
-    /// and at the same cost: see [`Release::for_survivors`](super::Release::for_survivors).
+    /// and at the same privacy cost: see [`Release::for_survivors`](super::Release::for_survivors).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fallback_survivors: Option<u16>,
     /// Colluding nodes c. At least one is always assumed: any agency can subtract its own share.
     pub colluders: u16,
-    /// Bound eta on what rounding in a node's sum adds to one unit's influence, relative to the clip
-    /// norm. The bound of a plain f64 sum over `max_units_per_node` is taken if it is larger.
+    /// Bound eta on floating-point error: one privacy unit changes a node's computed sum by at most
+    /// `(1 + eta) * clip_norm`. If the error bound of a plain f64 sum of `max_units_per_node` terms is larger, that
+    /// bound is used instead.
     pub float_error: f64,
     /// Number of units in a node's batch for which the clamp and lanes are sized. A larger batch may be clamped, which
-    /// does not affect privacy, but `float_error` must cover it.
+    /// does not affect privacy, but `float_error` must bound the rounding error of that larger batch too.
     pub max_units_per_node: u64,
     /// The noise shares on which the guarantee relies.
     #[serde(default, skip_serializing_if = "NoiseScope::is_default")]
     pub noise: NoiseScope,
     /// Adaptive clipping: the last coordinate counts the privacy units whose contribution is within the clip norm. The
-    /// noise on that count has at least this standard deviation. `clip_norm` is then that of the first round; see
+    /// noise on that count has at least this standard deviation. `clip_norm` is then the first round's clip norm; see
     /// [`Release::count_scale`](super::Release).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count_noise: Option<f64>,
@@ -94,7 +95,7 @@ impl ReleaseParameters {
     /// smallest survivor set), 1 for local noise (the unit's own node), and n for central noise.
     ///
     /// # Errors
-    /// [`DpError::NoHonestNoise`] if that is below 1.
+    /// [`DpError::NoHonestNoise`] if h is below 1.
     pub fn honest_survivors(&self) -> Result<u16, DpError> {
         match self.noise {
             NoiseScope::Distributed => {}
@@ -132,10 +133,11 @@ impl ReleaseParameters {
     /// compact encoding.
     ///
     /// The plain-sum bound grows with the square of `max_units_per_node`: 2 % at ten million, 55 % at fifty million.
-    /// Wide encoding is derived for at most 2^20 units, regardless of the table's size. Compact encoding needs the full
-    /// count for its clamp and pays this bound, although nodes add up partial sums, whose smaller error `float_error`
-    /// already covers. Dropping the plain-sum bound would change the release for every party without benefit: sums over
-    /// samples of such large tables fill nearly all 32 bits of a lane, so wide encoding does equally well.
+    /// Wide encoding is derived for at most 2^20 units, regardless of the table's size. Compact encoding needs the
+    /// uncapped number of units to size its clamp, so its sensitivity includes the plain-sum bound for that number,
+    /// although nodes add up partial sums, whose smaller error `float_error` already covers. Dropping the plain-sum
+    /// bound would change the release for every party without benefit: sums over samples of such large tables fill
+    /// nearly all 32 bits of a lane, so wide encoding does equally well.
     ///
     /// # Errors
     /// If `max_units_per_node` is outside its domain.

@@ -27,7 +27,7 @@ const T_THRESHOLD: f64 = 15.0;
 /// Maximum number of repetitions of a measurement. The smallest |t| is used.
 const REPEATS: usize = 6;
 
-/// Percentiles above which measurements are cropped.
+/// Percentiles, as fractions, above which measurements are discarded.
 const CROPS: [f64; 3] = [0.5, 0.8, 0.95];
 
 /// Serialises the measurements, which would otherwise disturb each other.
@@ -75,7 +75,8 @@ fn welch(times: &[(bool, f64)], cutoff: f64) -> f64 {
         (n, mean, variance)
     };
     let ((n, mean, variance), (m, other_mean, other_variance)) = (moments(false), moments(true));
-    // If the clock is coarser than the spread, assume one nanosecond of noise.
+    // The last term adds a variance of 1 ns^2 per measurement, because a coarse clock can make both measured
+    // variances 0.
     (mean - other_mean) / (variance / n + other_variance / m + 1.0 / n.min(m)).sqrt()
 }
 

@@ -1,5 +1,5 @@
-//! Tests a node against an aggregator that cheats during key epoch setup, or relays a peer's invalid keys, in the
-//! complete graph.
+//! Tests a node against an aggregator that cheats during key epoch setup or relays a peer's invalid keys. All tests use
+//! the complete graph, in which every node is a peer of every other.
 //!
 //! `malicious_keys.rs` tests the aggregator's own checks. `malicious_coin.rs` tests the *coins*, the nodes' random
 //! contributions to a sparse graph.
@@ -51,7 +51,8 @@ fn node_rejects_a_forged_or_foreign_epoch_start() {
     assert_blames(open(&start), AGGREGATOR, "left this node out");
 }
 
-/// Further epochs or restarts would redraw the graph more often than the thresholds' failure bound allows.
+/// Epochs beyond `MAX_EPOCHS` or restarts beyond `MAX_RESTARTS` would redraw the graph more often than the thresholds'
+/// failure bound allows.
 #[test]
 fn node_enforces_the_epoch_and_restart_limits() {
     let setup = Setup::new(four_node_thresholds());
@@ -176,7 +177,7 @@ fn node_rejects_a_hello_list_with_an_excluded_node() {
     assert_blames(states.remove(0).on_hellos(&list), AGGREGATOR, expected_text);
 }
 
-/// Duplicate keys cannot be attributed: a node copied them, or the aggregator allowed the copy.
+/// Duplicate keys cannot be blamed on one party: a node copied them, or the aggregator allowed the copy.
 #[test]
 fn duplicate_epoch_keys_are_disputed() {
     let mut setup = Setup::new(four_node_thresholds());
@@ -192,7 +193,8 @@ fn duplicate_epoch_keys_are_disputed() {
     );
 }
 
-/// Reuse of one of another node's two keys is detectable only once the keys themselves are relayed.
+/// The hello list has one hash over each node's two public keys. If a node copies just one key of another node, the
+/// hashes differ, so the copy is detectable only once the keys themselves are relayed.
 #[test]
 fn one_duplicated_public_key_is_disputed() {
     let key_copiers: [fn(&mut PublicKeys, &PublicKeys); 2] = [

@@ -57,8 +57,8 @@ pub(crate) fn dirichlet(parameters: &[f64], rng: &mut ChaCha20Rng) -> Vec<f64> {
 }
 
 /// Returns the position of `at` in the random permutation of `0..count` that `key` selects, without building the
-/// permutation. Uses a Feistel network over the next even number of bits, with cycle walking (Black and Rogaway 2002,
-/// "Ciphers with arbitrary finite domains").
+/// permutation. Uses a Feistel network over the bit length of `count - 1` rounded up to an even number, with cycle
+/// walking (Black and Rogaway 2002, "Ciphers with arbitrary finite domains").
 pub fn permuted_index(at: usize, count: usize, key: u64) -> usize {
     let last = count.saturating_sub(1);
     let half_bits = (usize::BITS - last.max(1).leading_zeros()).div_ceil(2);

@@ -96,7 +96,7 @@ pub fn run(
     Ok(LearnedTokenizer { spec, bytes, tokens, excerpt })
 }
 
-/// Generates texts on all cores, in an order that does not depend on the core count.
+/// Generates texts on all cores, and returns them in an order that does not depend on the core count.
 fn generate_corpus(
     (model, parameters, start_token): (&ModelDescription, &[f32], u32),
     options: &Options,

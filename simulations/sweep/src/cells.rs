@@ -127,12 +127,12 @@ impl ResultCache {
         (results.into_values().collect(), failure)
     }
 
-    /// Whether a cell without a result was trained, by any process, and failed.
+    /// Whether the latest attempt to train this cell failed, in this or another process.
     pub fn has_failed(&self, name: &str, key: &str) -> bool {
         fs::read(self.failure_marker_path(name)).is_ok_and(|found| found == key.as_bytes())
     }
 
-    /// Removes the leftovers of killed runs for the named cells. Call this only once all of them are finished.
+    /// Removes the leftovers of killed runs for the named cells. Call this only once all of these cells are finished.
     pub fn remove_leftovers(&self, names: &[&str]) {
         let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
         for path in entries.map(|entry| entry.path()) {
@@ -239,7 +239,7 @@ impl ResultCache {
     }
 }
 
-/// Returns a result's key, or the hash of a file without a valid key.
+/// Returns the key stored in a result file's `text`, or the SHA-256 of `text` if it has no valid key.
 fn key_of(text: &[u8]) -> String {
     // The key is used as a file name, so accept only hex digits.
     let key = field(text, "key").filter(|key| key.bytes().all(|byte| byte.is_ascii_hexdigit()));

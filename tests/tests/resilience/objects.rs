@@ -48,7 +48,8 @@ fn find_object(data_dir: &Path, content: &Path) -> PathBuf {
     folders.map(|folder| folder.join(&name)).find(|file| file.is_file()).unwrap()
 }
 
-/// Unpacks the objects of a backup as the guide says, and returns the scratch data directory that has them.
+/// Unpacks the objects of a backup as `docs/central/store.md` describes, and returns the scratch data directory that
+/// has them.
 fn unpack_objects(aggregator: &Aggregator, backup: &str) -> PathBuf {
     let scratch = aggregator.dir().with_file_name("scratch");
     fs::create_dir(&scratch).unwrap();
@@ -148,7 +149,7 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
     run(aggregator, &format!("job unarchive {damaged}")).refused(&["incomplete"]);
     federation.evidence(&intact);
 
-    // The whole store is lost.
+    // The whole object store is lost.
     let aggregator = &mut federation.aggregator;
     run(aggregator, "store adopt").refused(&["in service"]);
     aggregator.terminate();

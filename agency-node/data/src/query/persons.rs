@@ -20,7 +20,8 @@ pub(super) const CELL_BITS: u32 = usize::BITS - MAX_SUMS.leading_zeros();
 pub(super) struct Persons {
     /// Person indices, assigned in order of first appearance.
     indices: HashMap<PersonKey, u32>,
-    /// The random key from which sampling ranks are derived.
+    /// The random key from which each row's pseudorandom rank is derived. The ranks decide which of a person's rows are
+    /// sampled.
     key: u64,
     limit: RowLimit,
 }
@@ -52,8 +53,8 @@ impl Persons {
         Self { indices: HashMap::new(), key, limit }
     }
 
-    /// Looks up or registers a person. Rows without an identifier get a placeholder, which contributes nothing but
-    /// takes the same time.
+    /// Looks up or registers a person. Rows without an identifier are assigned to a placeholder person. They contribute
+    /// nothing, but take as long to process as other rows.
     #[inline]
     pub(super) fn find(&mut self, person_key: Option<PersonKey>) -> PersonRef {
         let (is_identified, person_key) =

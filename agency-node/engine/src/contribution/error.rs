@@ -4,8 +4,8 @@ use tributary_data::sums::ClipNormError;
 use tributary_dp::DpError;
 use tributary_training::TrainerError;
 
-/// A failure to compute a contribution. The message is never sent, because a trainer's error may reveal details of the
-/// agency's machine.
+/// A failure to compute a contribution. The message is never sent to the aggregator, because a trainer's error may
+/// reveal details of the agency's machine.
 #[derive(Debug, thiserror::Error)]
 pub enum ContributionError {
     /// The trainer failed, or refused a batch.
@@ -34,7 +34,7 @@ pub enum ContributionError {
     /// The privacy unit is the person, but the data has no person column.
     #[error("the privacy unit is a person, but the job names no person_column")]
     MissingPersonColumn,
-    /// A fairness, direction or attribution round was computed without its job.
+    /// A fairness, direction or attribution round was requested, but the caller did not pass the job.
     #[error("a fairness round was computed without its job")]
     MissingJob,
     /// The model state has no fairness gap between groups to attribute.

@@ -14,7 +14,7 @@ const WITHDRAWN_OUTCOME: &str = "its dataset is withdrawn";
 
 impl Engine {
     /// Replaces the list of withdrawals and returns whether it changed. A running job on a withdrawn dataset ends
-    /// before its next charge.
+    /// before it next charges the privacy budget.
     pub fn set_withdrawals(&mut self, withdrawals: Vec<Withdrawal>) -> bool {
         let has_changed = self.withdrawals != withdrawals;
         self.withdrawals = withdrawals;
@@ -42,7 +42,8 @@ impl Engine {
         self.end_stored(now, stored, WITHDRAWN_OUTCOME)
     }
 
-    /// Ends the unresumable jobs whose dataset is withdrawn, since they could not continue even after a repair.
+    /// Ends the unresumable jobs whose dataset is withdrawn, since they could not continue even if the problem that
+    /// prevents resuming them were fixed.
     pub(super) fn end_unresumable_jobs(&mut self, now: &Now, out: &mut Vec<Output>) {
         let is_withdrawn = |dataset: &String| self.check_withdrawn(dataset).is_err();
         let unresumable = self

@@ -51,8 +51,8 @@ impl SharedSettings {
         let mut values = BTreeMap::<String, Vec<Value>>::new();
         let is_shared = |key: &str| !PER_MACHINE.contains(&key) && !key.ends_with("_file");
         let mut sections = serde_json::to_value(config)?;
-        // Serialisation omits this section while it has its defaults. Add it, so that a conflict names only the key
-        // that differs.
+        // Serialisation omits `[notices]` if all its settings have their defaults. Add the section, so that a conflict
+        // names only the key that differs.
         if let Some(sections) = sections.as_object_mut() {
             sections.insert("notices".to_owned(), serde_json::to_value(config.notices)?);
         }
@@ -95,7 +95,7 @@ impl SharedSettings {
             (!keys.is_empty()).then(|| {
                 format!(
                     "these settings differ from those of the running process {other_process}: {}. Give all processes the same \
-                     values; to change one, stop all processes first",
+                     values; to change a value, stop all processes first",
                     keys.join(", ")
                 )
             })

@@ -176,7 +176,7 @@ impl MailStatus {
             _ if !self.is_available => return self.describe(),
             (Some(_), _) => "confirm CODE` confirms the address",
             _ if !self.wants_mail => "on` turns mail on",
-            (None, None) => "address ADDRESS` sets one",
+            (None, None) => "address ADDRESS` sets your address",
             (None, Some(_)) => "off` turns mail off",
         };
         format!("{} `aggregator notifications {command}.", self.describe())

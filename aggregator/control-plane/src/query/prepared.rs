@@ -28,7 +28,7 @@ pub const DEFAULT_NOISE: f64 = 20.0;
 /// How much noise an answer has.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Noise {
-    /// The noise multiplier: the standard deviation divided by the sensitivity.
+    /// The noise multiplier: the noise's standard deviation divided by the sensitivity.
     Multiplier(f64),
     /// The noise at which a count is accurate to this many rows with 95 % probability.
     Within(f64),
@@ -118,7 +118,8 @@ pub struct PreparedQuery {
     pub left_out: Vec<OmittedAgency>,
     /// Notes to show with the answer, one line each.
     pub remarks: Vec<String>,
-    /// The dataset's catalogue entries, without cards, at the agencies that publish their policy limits.
+    /// The dataset's catalogue entries of the agencies that publish their policy limits. The dataset cards are removed
+    /// from these copies.
     pub(super) entries_with_limits: Vec<Entry>,
 }
 
@@ -366,7 +367,7 @@ impl PreparedQuery {
 
 impl PrivacyUnit {
     /// Returns `Persons` if a person column is named, and otherwise `Rows`. Fails if most cards protect persons and no
-    /// column is named.
+    /// person column is named.
     fn from_cards(
         dataset: &str,
         cards: &[(&Entry, &DatasetCard)],
@@ -376,7 +377,7 @@ impl PrivacyUnit {
         if persons && !has_person_column {
             bail!(
                 "{dataset}: these agencies protect persons and not single rows. Name the column with the person \
-                 identifier (--person COLUMN): it must match their policies; ask the contacts on their dataset cards"
+                 identifier (--person COLUMN): it must be the column in their policies; ask their dataset cards' contacts"
             );
         }
         Ok(if has_person_column { Self::Persons } else { Self::Rows })

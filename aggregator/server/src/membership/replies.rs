@@ -7,7 +7,8 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-/// Maximum number of cached replies, which exceeds the number of agencies in a federation. Each takes about a kilobyte.
+/// Maximum number of cached replies, which exceeds the number of agencies in a federation. Each reply takes about a
+/// kilobyte.
 const MAX_REPLIES: usize = 4096;
 
 /// The complete content of an enrolment request.
@@ -22,7 +23,7 @@ pub(super) struct EnrolmentRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct IssuedCertificate {
     pub(super) chain_pem: String,
-    /// The hash under which the certificate is stored.
+    /// The SHA-256 of the certificate's public key, under which the certificate is stored.
     pub(super) key: [u8; 32],
 }
 

@@ -18,7 +18,7 @@ impl Store {
         self.commit_piecewise(job, commit).await
     }
 
-    /// Commits a step whose sum and state are read piece by piece.
+    /// Commits a step whose published sum and model state are read piece by piece.
     pub async fn commit_piecewise(
         &self,
         job: &str,
@@ -121,7 +121,7 @@ async fn update_job(
         None => (None, None),
     };
     let updated = query(
-        // Final states never change, so a step in flight cannot overwrite a cancellation.
+        // A job never leaves the states `done` and `failed`, so a step in flight cannot overwrite a cancellation.
         "UPDATE job SET
              reason = CASE WHEN state IN ('done', 'failed') THEN reason
                            ELSE coalesce($2, reason) END,

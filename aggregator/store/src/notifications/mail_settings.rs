@@ -76,8 +76,8 @@ impl Store {
         Ok(is_stored)
     }
 
-    /// Stores the hash of the code for this address, if it is still the pending one. `None` causes a new code to be
-    /// generated.
+    /// Stores `code`, the hash of the confirmation code, if `address` is still the user's pending address. `None`
+    /// clears the hash, so that the mailer later generates and sends a new code.
     pub async fn put_address_code(
         &self,
         member: &str,

@@ -13,8 +13,9 @@ pub(super) const PATH: &str = "/v1/logs";
 /// `SEVERITY_NUMBER_INFO`.
 const INFO: u8 = 9;
 
-/// Builds a request with one log record per notification. The body is the signed audit log line if the target receives
-/// the whole audit log (the kind is then `record`), and the event's summary otherwise.
+/// Builds a request with one log record per notification. A log record's body is the signed audit log line if the
+/// target receives the whole audit log (the attribute `tributary.kind` is then `record`), and the event's summary
+/// otherwise.
 pub(super) fn build_request(
     notices: &[Notification],
     is_whole_log: bool,

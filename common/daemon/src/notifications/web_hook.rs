@@ -1,6 +1,6 @@
 //! POST requests to a webhook or an OpenTelemetry (OTLP) collector, with a token or the signature of Standard Webhooks.
 //!
-//! No redirect is followed, and no error contains the path or the token, which are secrets.
+//! No redirect is followed, and no error contains the URL's path or the token, which are secrets.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use super::notice::{Notification, Sender};
 use super::otlp;
 use crate::{https, tls_trust};
 
-/// Time after which the system's trust store is reloaded, in case an authority has been removed.
+/// Time after which the system's trust store is reloaded, in case a certificate authority has been removed.
 const CLIENT_CACHE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Maximum number of bytes read from a response.
@@ -42,8 +42,8 @@ pub(super) struct WebHook {
     token_file: Option<PathBuf>,
     secret_file: Option<PathBuf>,
     ca: Option<PathBuf>,
-    /// The contents of `ca` when the client was created, the time of that creation, and the client. It is cached
-    /// because loading the system's trust store is slow.
+    /// The contents of the file `ca` when the HTTP client was created, the time of that creation, and the client. The
+    /// client is cached because loading the system's trust store is slow.
     cached_client: Arc<Mutex<Option<(String, Instant, ureq::Agent)>>>,
 }
 

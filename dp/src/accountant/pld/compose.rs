@@ -71,7 +71,7 @@ struct Window {
 struct Composition(Vec<(LossGrid, f64)>);
 
 impl Composition {
-    /// Returns the cumulant generating function of the sum and its first two derivatives.
+    /// Returns the cumulant generating function `K` of the summed losses at `theta`, as `[K, K', K'']`.
     fn cumulant(&self, theta: f64) -> [f64; 3] {
         let mut total = [0.0; 3];
         for (grid, count) in &self.0 {
@@ -83,8 +83,9 @@ impl Composition {
     }
 
     /// Returns the tilt theta at which the rate function `theta K' - K` reaches `ln(1/delta)`, where `K` is the
-    /// cumulant generating function. If nine tenths of the rate's supremum is less, as when the largest loss is a point
-    /// mass, that is the target instead. The rate at theta = 1e5 approximates the supremum.
+    /// cumulant generating function. The target is capped at 0.9 times the rate's supremum, because the rate may never
+    /// reach `ln(1/delta)`, as when the largest loss is a point mass. The rate at theta = 1e5 approximates the
+    /// supremum.
     fn saddle_point(&self, delta: f64) -> f64 {
         let rate = |theta: f64| {
             let [k, mean, _] = self.cumulant(theta);
@@ -117,7 +118,7 @@ impl Composition {
         let sum = self.tilted_sum(theta, size)?;
         let [k, ..] = self.cumulant(theta);
         // Scan epsilon from the highest loss downwards. Each grid step adds to delta `1 - e^-step` times the mass at
-        // higher losses, in which each point is weighted by `e^-distance` from `next_loss`.
+        // higher losses, in which each point is weighted by `e^(next_loss - loss)`.
         let gain = -(-step).exp_m1();
         let mut discounted = 0.0;
         for index in (first..first + size as i64).rev() {

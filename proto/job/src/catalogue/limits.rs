@@ -1,7 +1,8 @@
 //! The limits that an agency chooses to publish for a dataset, and the check of a job against them.
 //!
 //! The limits are advice for researchers. A node never reads them back: it checks every offer against its own policy
-//! and budget ledger. They are therefore unsigned, and unknown fields and values from newer software are ignored.
+//! and budget ledger. The limits therefore carry no signature, and unknown fields and values from newer software are
+//! ignored.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +30,7 @@ pub struct Limits {
     pub operations: Vec<String>,
     /// Largest epsilon of one job.
     pub max_epsilon_per_job: f64,
-    /// Largest epsilon of all jobs in 365 days.
+    /// Limit on the combined epsilon of all jobs in 365 days.
     pub max_epsilon_per_year: f64,
     /// Largest delta of a job.
     pub max_delta: f64,
@@ -61,7 +62,7 @@ pub struct Limits {
 /// The privacy budget to which a dataset's jobs are charged.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Budget {
-    /// Largest epsilon of all jobs together.
+    /// Limit on the combined epsilon of all jobs.
     pub epsilon: f64,
     /// The delta at which the agency computes epsilon for this budget, and for the limits of studies and projects.
     pub delta: f64,

@@ -66,7 +66,7 @@ fn explain_inconclusive(
     wording: Wording,
 ) -> String {
     let (low, high) = (name(pair.low), name(pair.high));
-    let Remedy { records: factor, noise: reduced_noise } = pair.remedy();
+    let Remedy { records: factor, noise: noise_factor } = pair.remedy();
     if !factor.is_finite() || factor > MAX_FEASIBLE_FACTOR {
         return wording.pick(
             format!(
@@ -79,8 +79,8 @@ fn explain_inconclusive(
     // Round the factor on the records up and the noise multiplier down, so that the suggested values still give a
     // conclusive verdict.
     let factor = (factor * 10.0).ceil() / 10.0;
-    let reduced_noise = reduced_noise
-        .map(|reduced_noise| (reduced_noise * noise * 10.0).floor() / 10.0)
+    let reduced_noise = noise_factor
+        .map(|noise_factor| (noise_factor * noise * 10.0).floor() / 10.0)
         .filter(|reduced_noise| *reduced_noise > 0.0);
     let alternative = reduced_noise
         .map(|reduced_noise| format!(", or a noise multiplier of {reduced_noise:.1}"))

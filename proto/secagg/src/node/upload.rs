@@ -1,5 +1,6 @@
-//! The masking and upload phases at a node (R2 and R3 in `PROTOCOL.md`): accept the vector, validate the grant (check
-//! 5), apply the masks, wait for the upload turn, and release the masked vector once the budget charge is durable.
+//! The masking and upload phases at a node (R2 and R3 in `PROTOCOL.md`): accept the vector, validate the grant (the
+//! aggregator's list of nodes that may upload; check 5 in `PROTOCOL.md`), apply the masks, wait for the upload turn,
+//! and release the masked vector once the budget charge is durable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ use crate::vector::{VectorKind, chunk_hash, root_from_chunk_hashes};
 
 /// A node that holds its peers' shares and waits for its own vector.
 pub(super) struct AwaitingVector {
-    /// Committed nodes without those whose shares this node refused.
+    /// The nodes that sent a commit message, except those whose shares this node refused.
     pub(super) accepted: NodeSet,
     /// The digest that the aggregator signed in the accepted share relay.
     pub(super) relay: Digest,
@@ -92,7 +93,8 @@ impl Ready {
     }
 }
 
-/// Applies the masks, and packs every chunk into its frame and hashes it while it is in the cache.
+/// Applies the masks, and packs every chunk into its frame and hashes the packed bytes while the chunk is still in the
+/// CPU cache.
 fn mask_and_pack<W: Lane + Word>(
     attempt: &Attempt,
     masks: &[(MaskKey, Sign)],

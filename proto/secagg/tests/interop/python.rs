@@ -91,7 +91,8 @@ impl Python {
         Self { child, input, output }
     }
 
-    /// Sends a length-prefixed frame and returns the replies, which end with a zero length.
+    /// Sends a length-prefixed frame and returns the reply frames. The Python node sends a length prefix of zero after
+    /// its last reply.
     pub fn handle_frame(&mut self, frame: &[u8]) -> Vec<Vec<u8>> {
         self.input.write_all(&(frame.len() as u32).to_le_bytes()).unwrap();
         self.input.write_all(frame).unwrap();

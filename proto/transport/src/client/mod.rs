@@ -56,7 +56,7 @@ pub struct ClientOptions {
     /// A shorter inactivity timeout, which applies if the aggregator sends heartbeats in a
     /// [session](crate::ServerFrames).
     pub silence_limit: Duration,
-    /// Liveness state from earlier connections. Reuse the options when reconnecting, so that it is kept.
+    /// Liveness state from earlier connections. To keep this state, reuse the same `ClientOptions` when reconnecting.
     pub liveness: Liveness,
 }
 

@@ -1,5 +1,5 @@
-//! A dialect-independent pushdown request. It consists of column indices and numbers, and contains no text from the
-//! query.
+//! A pushdown request: the part of a query that the agency's database evaluates, independent of the SQL dialect. The
+//! request consists of column indices and numbers, and contains no text from the query.
 
 use tributary_job::query::TimeUnit;
 
@@ -100,13 +100,14 @@ pub enum Classes {
     Numbers {
         /// The cut points in ascending order, starting with the lowest finite number.
         cuts: Vec<f64>,
-        /// Numbers whose cells are grouped by exact text instead.
+        /// A cell whose value is one of these numbers is grouped by its exact text instead of by the cut points.
         exact_values: Vec<f64>,
     },
     /// Timestamps within [`Classes::YEARS`] that fall into one period of local time form a class, represented by the
     /// period's local start. Other timestamps represent themselves.
     Moments {
-        /// The time zone's transitions, as (first second, UTC offset in seconds). Empty if the offset is always zero.
+        /// The time zone's transitions, as (Unix second from which the offset applies, UTC offset in seconds). Empty if
+        /// the offset is always zero.
         offsets: Vec<(i64, i64)>,
         /// The periods.
         periods: Periods,
@@ -122,7 +123,7 @@ pub enum Periods {
     Every(TimeUnit),
 }
 
-/// A power of `(number - middle) / half_range`, clamped to [-1, 1].
+/// The factor `clamp((number - middle) / half_range, -1, 1) ^ power`, where `number` is the row's value in `column`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Factor {
     /// The column.

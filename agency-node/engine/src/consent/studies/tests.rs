@@ -22,6 +22,8 @@ struct StudyFixture {
     terms: CardTerms,
     /// The dataset card's columns as TOML. With `None`, the card shows exactly the columns that the job reads.
     card_columns: Option<&'static str>,
+    /// The epsilon that the study's jobs would have committed, including this job; not the study's limit. `None` means
+    /// that this job is already in the budget ledger.
     study_epsilon: Option<f64>,
     now: &'static str,
     version: &'static str,
@@ -235,7 +237,7 @@ fn an_approval_is_for_one_study_one_dataset_and_one_version_unless_it_says_any()
         fixture.version = version;
         fixture.assert_verdict("granted", "jane");
     }
-    // A job cannot be approved for all dataset versions.
+    // Unlike a study's approval, a job's approval cannot use `ANY_VERSION`.
     fixture.consent.approvals.clear();
     fixture.approve("j", ("d", ANY_VERSION));
     fixture.assert_verdict("waits", "it was version any, and is now version v2");
@@ -259,7 +261,8 @@ fn refusal_of_job_or_study_overrides_all_approvals() {
     }
 }
 
-/// The policy requires two approvers, but would accept the job automatically.
+/// The policy accepts the job without any approval, but once the study is denied, two stewards (`people: 2`) must
+/// approve the study to lift the denial.
 #[test]
 fn a_refused_study_covers_nothing_until_enough_people_have_approved_it_since() {
     let (by, at, reason) = ("joe".to_owned(), String::new(), "not this year".to_owned());

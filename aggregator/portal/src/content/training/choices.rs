@@ -110,7 +110,7 @@ impl Choices {
         let epsilon = text("epsilon").map(|epsilon| epsilon.parse()).transpose().map_err(|_| {
             FieldError::new(
                 "epsilon",
-                "enter a positive number with a decimal point, such as 0.5, or none",
+                "enter a positive number with a decimal point, such as 0.5, or the word none to train without noise",
             )
         })?;
         let kind = text("kind").map(|kind| kind.parse()).transpose();

@@ -30,7 +30,7 @@ use crate::request::visitor::Visitor;
 /// Maximum length of a query in the form, so that it fits in a URL.
 const MAX_SQL_CHARS: u32 = 4000;
 
-/// Renders the form, followed by the query's cost or its stored answer.
+/// Renders the form, followed by the query's privacy cost or its stored answer.
 ///
 /// # Errors
 /// Fails if the store cannot be read.
@@ -225,7 +225,7 @@ fn form(
     let person = Field {
         name: "person",
         label: "Column with the person identifier",
-        hint: "Ask the contact on the dataset card for its name.",
+        hint: "Ask the contact on the dataset card for the column's name.",
         value: &input.person,
     };
     html! {
@@ -252,7 +252,7 @@ fn form(
 fn study(input: &str, problem: Option<&str>, own_studies: &[StudyStatus]) -> Markup {
     let mut choices = vec![("", "None".to_owned())];
     if input == ANY_STUDY {
-        choices.insert(0, (ANY_STUDY, "The one that covers the query".to_owned()));
+        choices.insert(0, (ANY_STUDY, "Whichever of my studies covers the query".to_owned()));
     }
     choices.extend(own_studies.iter().map(|study| {
         let (title, dataset, summary) = (&study.study.title, &study.study.dataset, study.summary());

@@ -1,8 +1,9 @@
 //! The log-rank test, with privacy noise included in its covariance.
 //!
 //! A group's score is its observed minus its expected events. The scores' covariance is the sum of a sampling part and
-//! a noise part. The sampling part is hypergeometric, or with weights the infinitesimal jackknife. The noise part
-//! follows from the scores' derivatives with respect to every cell (entry) of the published sum.
+//! a noise part. The sampling part is the hypergeometric covariance or, if records are weighted, the infinitesimal
+//! jackknife estimate. The noise part follows from the scores' derivatives with respect to every cell (entry) of the
+//! published sum.
 
 use serde::Serialize;
 use tributary_analyses::distributions::chi_square_p_value;
@@ -32,7 +33,8 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
         let at_risk: f64 = intervals.iter().map(|interval| interval.at_risk()).sum();
         let events: f64 = intervals.iter().map(|interval| interval.events.sum).sum();
         // Once few records are at risk, the groups' shares of the risk set are mostly noise, so the scores stop
-        // accumulating. Later cells still add noise to the earlier numbers at risk.
+        // accumulating. The loop continues, because a number at risk includes the cells of all later intervals, whose
+        // noise therefore enters the covariance.
         has_ended |= at_risk
             <= MIN_AT_RISK_DEVIATIONS
                 * intervals.first()?.at_risk_noise(noise)
@@ -86,8 +88,8 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
             );
         }
     }
-    // To make the covariance invertible, drop the groups whose score has no variance, and one more group, because the
-    // scores add up to 0.
+    // To make the covariance invertible, drop the groups whose score has no variance, and then one more group, which is
+    // redundant because the scores add up to 0.
     let largest_variance =
         (0..group_count).map(|group| covariance[(group, group)]).fold(0.0, f64::max);
     let informative_groups: Vec<usize> = (0..group_count)

@@ -1,5 +1,5 @@
-//! The convolutional family, for images with one column per pixel and channel. `shape` derives the block dimensions;
-//! trainers implement the computation.
+//! The convolutional family, for images stored with one table column per pixel and channel. `shape` derives the block
+//! dimensions; trainers implement the computation.
 
 mod shape;
 
@@ -81,7 +81,8 @@ impl Family for Cnn {
 
     /// The tensors are `convN.weight` `[filters, channels, kernel, kernel]` and `convN.bias` of each block, counted
     /// from 1, then `fc.weight` `[outputs, values]` and `fc.bias`. The inputs of `fc` are ordered by channel, then row,
-    /// then column, as by `torch.flatten`. Initial values are PyTorch's: uniform within `1 / sqrt(fan_in)`.
+    /// then column, as by `torch.flatten`. Initial values are PyTorch's: uniform between `-1 / sqrt(fan_in)` and
+    /// `1 / sqrt(fan_in)`.
     fn layout(&self, _: usize, outputs: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
         // Validation has already rejected inconsistent dimensions.

@@ -7,8 +7,8 @@ use super::{Attack, AttackKind};
 use crate::draws::{gaussian, stream};
 
 impl Attack {
-    /// Applies the attack to an agency's vector, and returns whether it applied. `agencies` is the roster's size, and
-    /// `agency` is an index into the roster.
+    /// Applies the attack to an agency's vector. Returns `false` if the agency is not an attacker, or the attack
+    /// poisons records instead of vectors. `agencies` is the roster's size, and `agency` is an index into the roster.
     pub(crate) fn poison_vector(
         &self,
         (agencies, agency): (usize, usize),

@@ -50,7 +50,8 @@ pub(super) fn detect(rows: &[SheetRow]) -> Result<u32, DataError> {
     Ok(header.index)
 }
 
-/// Whether a row is a single cell, or a caption with a value such as "Exported:" and a date.
+/// Whether a row has a single cell, or two cells that could be a caption and its value, such as "Exported:" followed by
+/// a date.
 fn is_title(row: &SheetRow) -> bool {
     match row.cells.as_slice() {
         [(_, Value::Text(caption)), (_, Value::Text(_))] => caption.trim_end().ends_with(':'),
@@ -59,7 +60,8 @@ fn is_title(row: &SheetRow) -> bool {
     }
 }
 
-/// Refuses a last row that is a total or a footnote, which would count as a record. The table has `width` columns.
+/// Refuses a last row that is a total or a footnote, which would otherwise be read as a record. The table has `width`
+/// columns.
 pub(super) fn check_last_row(
     row: &SheetRow,
     width: usize,
@@ -82,7 +84,7 @@ pub(super) fn check_last_row(
 fn unclear_header_error(candidate: &SheetRow) -> DataError {
     DataError::Unsupported(format!(
         "row {} of the sheet does not look like a header with a name for each column. Specify the number of rows \
-         above the header with --lines-above or the setting `lines_above` (0 if it is the first row)",
+         above the header with --lines-above or the setting `lines_above` (0 if the header is the first row)",
         u64::from(candidate.index) + 1
     ))
 }

@@ -1,7 +1,7 @@
 //! Study requests, with which a researcher asks for access to a dataset and a data steward decides once for many jobs.
 //!
-//! A project's *charter* is represented as a study too. Approving it makes this agency join the project, but authorises
-//! no job.
+//! A project's *charter*, the request that agencies join the project, is represented as a study too. Approving a
+//! charter makes this agency join the project, but authorises no job.
 
 use anyhow::{Context, bail, ensure};
 use tributary_job::catalogue::Study;
@@ -21,7 +21,7 @@ use crate::consent::{
 };
 use crate::datasets::header;
 
-/// A study that was offered here.
+/// A study that the aggregator has sent to this node for a decision.
 pub struct OfferedStudy {
     /// The study's hash, in hex.
     pub hash: String,
