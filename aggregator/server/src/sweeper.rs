@@ -14,11 +14,11 @@ use crate::metrics::Metrics;
 /// Interval between sweeps of all objects.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3 * 3600);
 
-/// Interval between checks of lost objects.
+/// Interval between checks of whether lost objects have been restored.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long startup waits to write the marker object that ties a new object store to this aggregator's database. After
-/// a timeout, the first write retries it.
+/// a timeout, the marker is written before the first other object.
 const BIND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Validates that the configured object store, or its absence, matches what the database expects. Returns whether the
@@ -35,13 +35,13 @@ pub async fn check_object_store(
     config.store.object_store(dir.path())?;
     let warning = store.check_objects().await?;
     if let Some(warning) = &warning {
-        tracing::warn!("the object store is checked before its first use: {warning}");
+        tracing::warn!("the object store check is postponed until first use: {warning}");
     }
     Ok(warning.is_none())
 }
 
-/// Binds the object store, if there is one, to this aggregator's state and starts the background task. Call it after
-/// all startup checks, because it modifies the state.
+/// Binds the object store, if there is one, to this aggregator's database and starts the background task. Call this
+/// function after all startup checks, because binding writes to the database.
 pub async fn start(store: Store, object_store_responded: bool, metrics: Arc<Metrics>) {
     if store.objects_location().is_none() {
         return;
@@ -73,7 +73,7 @@ pub async fn start(store: Store, object_store_responded: bool, metrics: Arc<Metr
                 }
                 sleep(RECHECK_INTERVAL).await;
                 if let Err(error) = store.recheck_lost_objects().await {
-                    tracing::debug!(%error, "lost objects were not checked again");
+                    tracing::debug!(%error, "cannot recheck the lost objects");
                 }
             }
         }

@@ -1,5 +1,5 @@
-//! Tests the epsilons of an example job against each adversary, the deductions from delta, noise calibration and
-//! parallel composition.
+//! Tests the epsilons of an example job against each adversary, the parts of delta that are set aside for rounding, the
+//! noise sampler, masking and cryptography, noise calibration and parallel composition.
 
 use super::*;
 use crate::error::DpError;
@@ -147,7 +147,7 @@ fn local_noise_guarantee_holds_against_all_other_parties() {
     let epsilon = |job: &JobPrivacy, a| job.guarantee(a).unwrap().epsilon.epsilon;
     let charged = epsilon(&local, Adversary::Colluders);
     assert_eq!(charged, epsilon(&local, Adversary::EverybodyElse));
-    // The same multiplier costs the same (up to what masking takes from delta) ...
+    // The same multiplier costs the same (apart from the delta set aside for a failure of masking) ...
     let shared = epsilon(&distributed, Adversary::Colluders);
     assert!((charged / shared - 1.0).abs() < 1e-3, "{charged} {shared}");
     // ... but each node's noise is larger by the square root of the number of honest survivors.
@@ -158,7 +158,8 @@ fn local_noise_guarantee_holds_against_all_other_parties() {
     assert!(!Adversary::Colluders.relies_on_masking(NoiseScope::Local));
 }
 
-/// In the central baseline, all shares count and the sum carries exactly the central noise.
+/// In the central baseline, every node's noise share counts as honest, and the noise in the sum has a standard
+/// deviation of exactly `noise_multiplier * sensitivity`.
 #[test]
 fn central_noise_counts_every_share() {
     let central = with_noise(NoiseScope::Central).main.release;

@@ -29,7 +29,7 @@ const CUSTOM_NETWORK_VERSIONS: [u32; 2] = [7, 8];
 /// The last version that clamped large counts, and the first with enough headroom in its lanes to never clamp them.
 const HEADROOM_VERSIONS: [u32; 2] = [8, 9];
 
-/// The last version that added per-table query sensitivities, and the first that bounds them jointly.
+/// The last version that summed the sensitivities of a query's tables, and the first that bounds them jointly.
 const SENSITIVITY_VERSIONS: [u32; 2] = [9, 10];
 
 /// The last version with the Renyi accountant, and the first with the privacy loss distribution accountant.

@@ -1,9 +1,9 @@
 //! Malicious dealers and false complaints. A provable violation yields evidence, an unprovable dispute evicts both
 //! nodes, and a node that cheats many peers is evicted alone.
 //!
-//! A *dealer* sends each *holder* a *parcel* with encrypted Shamir shares of its seeds, their *slot* (x-coordinate),
-//! and the *edge tag*, a hash of the pair's mask secret. The cheating node, `CHEATER`, is node 2. The last argument of
-//! `assert_cheater_evicted` is whether its vector is still in the sum.
+//! A *dealer* sends each *holder* a *parcel* with encrypted Shamir shares of the dealer's seeds, the shares' *slot*
+//! (x-coordinate), and the *edge tag*, a hash of the pair's mask secret. The cheating node, `CHEATER`, is node 2. The
+//! last argument of `assert_cheater_evicted` is whether the cheating node's vector is still in the sum.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -238,8 +238,8 @@ fn collude(kind: Kind, change: impl Fn(&Identity, NodeMessage) -> Vec<NodeMessag
     (run(&mut cluster, &view, &vectors, script), vectors)
 }
 
-/// The first colluder is evicted with the node that it accuses, and the other stays: a corrupt node is evicted for
-/// every honest node that is evicted.
+/// The first colluder is evicted with the node that it accuses, and the second colluder stays: a corrupt node is
+/// evicted for every honest node that is evicted.
 #[track_caller]
 fn assert_one_colluder_and_victim_evicted((outcome, vectors): Round) {
     let evicted = NodeSet::from_nodes(11, [0, 5].map(NodeIndex));

@@ -11,9 +11,9 @@ use super::row::Row;
 /// The code of a missing cell.
 pub(crate) const MISSING: u32 = 0;
 
-/// Maximum entries per column when at most `FEW_COLUMNS` columns are read; otherwise the limit is the batch size. There
-/// are only two limits because resetting a full dictionary takes measurable time. If the limit varied with the number
-/// of columns, a researcher could vary that number and infer a column's cardinality from the timing.
+/// Maximum entries per column when at most `FEW_COLUMNS` columns are read; otherwise the limit is `MAX_BATCH_ROWS`.
+/// There are only two limits because resetting a full dictionary takes measurable time. If the limit varied with the
+/// number of columns, a researcher could vary that number and infer a column's cardinality from the timing.
 const MAX_ENTRIES: usize = 1 << 16;
 const FEW_COLUMNS: usize = 8;
 
@@ -30,7 +30,8 @@ const INITIAL_SLOTS: usize = 1 << 11;
 const CODE_MASK: u32 = (1 << 17) - 1;
 const _: () = assert!(MAX_ENTRIES + MAX_BATCH_ROWS < CODE_MASK as usize);
 
-/// Maximum length of a text that is stored inline in its key, with its length in the last byte.
+/// Maximum length of a text that is stored inline in its key, with the text's length in the key's most significant
+/// byte.
 const MAX_INLINE_BYTES: usize = 15;
 
 /// The multiplier for Fibonacci hashing: 2^64 divided by the golden ratio (Knuth, The Art of Computer Programming 3,
@@ -234,7 +235,7 @@ impl Dictionary {
     }
 }
 
-/// The marker in the last byte of a long text's key.
+/// The marker in the most significant byte of a long text's key.
 const LONG_TEXT_TAG: u128 = 0xff << (8 * MAX_INLINE_BYTES);
 
 #[inline(always)]

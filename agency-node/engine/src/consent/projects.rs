@@ -1,8 +1,8 @@
 //! Decides whether this agency has joined a project, and whether the project covers a job or study that names it.
 //!
-//! An agency joins with one dataset by approving the project's charter (its epsilon limit, end date and agencies),
-//! which is stored and approved like a study (a data access request). Joining authorises no job: it is required in
-//! addition to the job's own approval. Only the aggregator knows which users are members.
+//! An agency joins separately for each dataset, by approving the project's charter (its epsilon limit, end date and
+//! agencies), which is stored and approved like a study (a data access request). Joining authorises no job: it is
+//! required in addition to the job's own approval. Only the aggregator knows which users are members.
 
 use time::OffsetDateTime;
 use tributary_job::catalogue::Study;
@@ -118,8 +118,8 @@ pub(super) fn study_restriction(
     })
 }
 
-/// Returns a project's charter and its status. If the node has several charters for the project, the most restrictive
-/// status wins, so an approval cannot override a refusal.
+/// Returns a project's charter and its status. If several charters are stored for the project and dataset, although the
+/// node accepts only one, the most restrictive status wins, so an approval cannot override a refusal.
 fn membership<'a>(
     policy: &policy::Approval,
     consent: &'a Consent,

@@ -36,7 +36,7 @@ fn model(masking: Option<f64>, microbatch: u32) -> Encoder {
     }
 }
 
-/// Windows of every length from two to the whole context; each token follows from the one before.
+/// Windows of every length from two to the whole context; each token is the previous token plus 3, modulo 10.
 fn rows(count: usize) -> Vec<f32> {
     let mut out = Vec::new();
     for row in 0..count {

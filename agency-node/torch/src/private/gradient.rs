@@ -14,7 +14,8 @@ use super::sums::Sums;
 use super::tape::{Network, Tape};
 use super::{ParameterId, Parameters, PerSampleError};
 
-/// Maximum number of gradient values held at once. It is exceeded if necessary to hold `MIN_UNITS` units.
+/// Maximum number of per-unit gradient coordinates in memory at once. It is exceeded if necessary to hold `MIN_UNITS`
+/// units.
 const MAX_HELD_VALUES: usize = 1 << 21;
 /// Minimum number of units whose gradients are computed before they are added. More units mean fewer passes over the
 /// sum.

@@ -11,9 +11,9 @@ use crate::trainer::TrainerError;
 /// norms. See [`ClipNorm::factor_of_sum`].
 pub const SUM_SLACK: f64 = 1e-9;
 
-/// Lower bound on the assumed norm of a unit's summed gradient, as a fraction of the sum of its records' norms. It
-/// prevents cancelling gradients from entering a sum with terms far larger than the clip norm.
-/// [`unit_float_error`](crate::unit_float_error()) relies on it.
+/// Lower bound on the assumed norm of a unit's summed gradient, as a fraction of the sum of its records' norms. Even if
+/// the records' gradients cancel, their norms after clipping therefore add up to at most `1 / MIN_NORM_FRACTION` clip
+/// norms. [`unit_float_error`](crate::unit_float_error()) relies on it.
 pub const MIN_NORM_FRACTION: f64 = 1.0 / 64.0;
 
 /// A validated clip norm, C.
@@ -31,9 +31,8 @@ impl ClipNorm {
         Ok(Self(norm))
     }
 
-    /// The factor `min(1, C / norm)` for a record whose gradient has this squared L2 norm, with
-    /// the norm rounded up; `None` if it is not finite: the record must then contribute exact
-    /// zeros.
+    /// The factor `min(1, C / norm)` for a record whose gradient has this squared L2 norm, with the norm rounded up;
+    /// `None` if `squared_norm` is not finite: the record must then contribute exact zeros.
     pub fn factor(self, squared_norm: f64) -> Option<f64> {
         clip_factor(self.0, squared_norm)
     }

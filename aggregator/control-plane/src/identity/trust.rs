@@ -62,10 +62,11 @@ struct ClientTrust {
 type FileStamps = BTreeMap<PathBuf, Option<(SystemTime, u64, i64)>>;
 
 impl Trust {
-    /// Loads the trust state and starts polling for changes. The task ends with the runtime.
+    /// Loads the trust state and starts polling for changes. Also returns the task that watches the files, which runs
+    /// until the Tokio runtime shuts down.
     ///
     /// # Errors
-    /// If an authority of the federation or the store cannot be read.
+    /// If the database or one of the federation's certificate authorities cannot be read.
     pub async fn start(
         dir: &DataDir,
         config: &Config,
@@ -171,7 +172,8 @@ impl Trust {
         Ok(())
     }
 
-    /// Reloads changed files, and reissues the service's certificate if it is due or its authority has changed.
+    /// Reloads changed files, and reissues the service's certificate if its renewal is due or another authority must
+    /// now sign it.
     fn reload(
         &self,
         current: &ServerCertificateState,

@@ -242,7 +242,7 @@ pub fn restore_with_state(
                 Some(stored) if digest_file(&part.path)? != *stored => {
                     return refuse(format!(
                         "{path} already exists and differs from the backup: nothing was changed. Restore into an \
-                         empty directory, or move it away if it is not needed"
+                         empty directory, or move that file away if it is not needed"
                     ));
                 }
                 _ => {}
@@ -308,7 +308,7 @@ fn write_atomically(from: &mut impl Read, temporary_path: &Path, path: &Path) ->
 /// Checks every hash in a backup and returns its list of contents.
 ///
 /// # Errors
-/// If the file cannot be read, is damaged, or has another format.
+/// If the file cannot be read, is damaged, or has a layout version other than `FORMAT`.
 pub fn verify(path: &Path) -> Result<Contents, ArchiveError> {
     let mut found = BTreeMap::new();
     let contents = visit(path, |name, entry| {

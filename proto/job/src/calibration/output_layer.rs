@@ -43,7 +43,7 @@ impl OutputLayer {
         matches!(self, Self::Forest(_))
     }
 
-    /// Changes the parameters so that the model gives the adjusted scores.
+    /// Changes the parameters so that the model gives `scale * score + shift` in place of each score.
     pub(super) fn adjust(&self, adjustment: &Adjustment, parameters: &mut [f32]) {
         let Adjustment { scale, shifts, .. } = adjustment;
         let mut transform = |range: Range<usize>, scale: f64, shifts: &[f64]| {

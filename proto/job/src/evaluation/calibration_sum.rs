@@ -14,7 +14,8 @@ use super::regression::RegressionMetrics;
 use crate::model::label_scale::LabelScale;
 use crate::spec::{LabelSpec, LabelValues};
 
-/// Minimum number of records in a group of the curve, in standard deviations of its noise.
+/// Minimum number of records in a group of the calibration curve, in standard deviations of the noise in that group's
+/// record count.
 const MIN_SIGNAL_TO_NOISE: f64 = 5.0;
 
 /// One bin of the histogram.
@@ -25,7 +26,8 @@ struct Bin {
     /// The maximum distance of a prediction in this bin from the bin's middle.
     half_width: f64,
     records: f64,
-    /// Positive records, or those whose most probable class is right.
+    /// The noisy number of positive records (binary label), or of records whose most probable class is right
+    /// (multiclass label).
     hits: f64,
 }
 
@@ -89,8 +91,8 @@ fn compare(bins: &[Bin], source: &SumProperties) -> Comparison {
     let mean = |value: fn(&Bin) -> f64| bins.iter().map(value).sum::<f64>() / records;
     let predicted = mean(|bin| bin.records * bin.predicted).clamp(0.0, 1.0);
     let observed = mean(|bin| bin.hits).clamp(0.0, 1.0);
-    // One more hit changes the gap by (1 - p) / records, one more miss by -p / records, where p is the bin's predicted
-    // probability.
+    // One more hit changes `observed - predicted` by (1 - p) / records, one more miss by -p / records, where p is the
+    // bin's predicted probability.
     let noise = mean(|bin| (1.0 - bin.predicted).powi(2) + bin.predicted.powi(2)) / records;
     let sampling = Comparison::rate_variance(observed, records / source.weight);
     let binning = mean(|bin| bin.records * bin.half_width).max(0.0);
@@ -109,7 +111,7 @@ fn curve(bins: &[Bin], source: &SumProperties, total: f64) -> Vec<Comparison> {
     for (end, bin) in (1..).zip(bins) {
         records += bin.records;
         remaining -= bin.records;
-        // A remainder that is too small for its own group joins this one.
+        // If the remaining bins hold too few records for a group of their own, they join the current group.
         let ends_group =
             is_enough(records, end - start, 1.0) && is_enough(remaining, bins.len() - end, 0.5);
         if ends_group || end == bins.len() {

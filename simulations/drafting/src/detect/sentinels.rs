@@ -10,7 +10,8 @@ use crate::profile::columns::Column;
 /// Minimum count of numbers for a gap to be evidence of a sentinel.
 const MIN_NUMBERS: u64 = 20;
 
-/// A value that looks like a code is a sentinel if it is this many times as far from the bulk as the next value.
+/// A value that looks like a code is a sentinel if `(value - anchor) / (next - anchor)` exceeds this ratio. `next` is
+/// the nearest less extreme value, and `anchor` is the quartile on the opposite side of the median.
 const CODE_GAP: f64 = 3.0;
 
 /// The largest values of integer types, which programs write for "unknown".
@@ -26,12 +27,12 @@ pub(crate) struct Strictness {
     max_share: f64,
 }
 
-/// The thresholds for features are lenient, because a feature's outliers are usually only clamped, which costs little
-/// if they are real.
+/// The thresholds for features classify values as outliers readily, because a feature's outliers are usually only
+/// clamped, which costs little if they are real.
 pub(crate) const FEATURE_STRICTNESS: Strictness = Strictness { gap: 10.0, max_share: 0.01 };
 
-/// The thresholds for targets are strict, because rows with an outlying target are left out. Even for a Pareto tail
-/// with index 1, only one table in 100 has such a gap.
+/// The thresholds for targets classify only very extreme values as outliers, because rows with an outlying target are
+/// left out. Even for a Pareto tail with index 1, only one table in 100 has such a gap.
 pub(crate) const TARGET_STRICTNESS: Strictness = Strictness { gap: 100.0, max_share: 0.001 };
 
 /// The numbers of a column, without its sentinels.

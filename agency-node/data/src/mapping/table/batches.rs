@@ -90,7 +90,8 @@ impl MappedTable<'_> {
 }
 
 impl Derived {
-    /// Creates a column derived from the given positions. `width` is the total number of inputs of all derived columns.
+    /// Creates a column derived from the given positions. `width` is the total number of inputs of all derived columns,
+    /// which selects the dictionary's size limit.
     fn new(positions: &[usize], width: usize) -> Self {
         if let [position] = positions {
             return Self::Single(*position);

@@ -2,7 +2,8 @@
 //!
 //! With the pooled parameters θ, score g, information J and meat M (the mean outer product of the scores), and the
 //! whitening matrix W: the estimate is `θ + W' J⁻¹ g`, and its covariance is
-//! `W' J⁻¹ (M / n + noise of g + noise of J in that step + squared clipping bias) J⁻¹ W`.
+//! `W' J⁻¹ (M / n + noise of g + noise of J in that step + squared clipping bias) J⁻¹ W`. Here n is the number of
+//! privacy units, "that step" is the final Newton step `J⁻¹ g`, and each "noise" is a covariance matrix.
 
 use super::newton::{Measurement, Newton, shrink};
 use crate::linear_algebra::{Matrix, add_scaled, dot};
@@ -17,8 +18,8 @@ const MAX_RELATIVE_NOISE: f64 = 0.25;
 /// them by more than this many standard errors.
 const MAX_DRIFT: f64 = 4.5;
 
-/// A term is withheld if the final step changes its linear predictor by more than this. Under separation, every Newton
-/// step changes it by about 1.
+/// A term is withheld if the final Newton step changes the term's contribution to the linear predictor by more than
+/// this. If the term perfectly separates the outcomes, every step changes that contribution by about 1.
 const MAX_FINAL_STEP: f64 = 0.5;
 
 /// Computes the coefficients and their covariance, and marks the terms whose estimates must be withheld.
@@ -88,8 +89,8 @@ pub(super) fn estimate(
         let drift = (later_values[index] - term.value).abs() / error;
         // The error of a Newton step is about half the step's square, which must stay below half a standard error.
         let final_step = scale * dot(unwhiten.row(index), &step).abs();
-        // After convergence, the step must also be short enough to be explained by noise, or at most a tenth of a
-        // standard error.
+        // For the term to count as converged, the step must also be short enough to be explained by noise, or at most a
+        // tenth of a standard error.
         let has_converged = drift < MAX_DRIFT
             && final_step <= scale * (MAX_DRIFT * noise_error).max(0.1 * error)
             && final_step < MAX_FINAL_STEP

@@ -84,7 +84,8 @@ fn backdoor_poisons_records_and_writes_a_triggered_test_table() {
     assert_eq!(tables_after(dir.path(), &[]).1, None);
 }
 
-/// The other four agencies have converged, so their updates are zero and the mean becomes the attacker's model.
+/// The other four agencies have converged, so their updates are zero and the mean of all five vectors equals the
+/// attacker's update before scaling.
 #[test]
 fn a_scaled_vector_replaces_the_model() {
     let attacker_update = [12, -7, 0];
