@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tributary_daemon::process::StopSignals;
 
-/// Grace period after which an unfinished computation is cut off.
+/// Time from `Stop::Now` until the process exits, even if a computation is still running.
 const EXIT_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// How urgently this node is to stop.

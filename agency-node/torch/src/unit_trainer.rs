@@ -22,7 +22,7 @@ pub trait Family: Debug + Send {
     /// The network.
     type Network: Network + Debug + Send;
 
-    /// Number of values per row.
+    /// Number of input values in each row of a batch.
     fn width(&self) -> usize;
 
     /// Number of outputs.

@@ -87,7 +87,8 @@ pub struct AbortEntry {
     /// The reason for the abort.
     pub reason: String,
     /// True if no agency can have charged privacy budget, because the attempt ended before uploads were permitted or
-    /// belonged to an empty round. It is never set for manifest versions up to 12.
+    /// belonged to an empty round (a training round that leaves the model unchanged because its only charged attempt
+    /// failed). This field is never set for manifest versions up to 12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unpaid: bool,
 }

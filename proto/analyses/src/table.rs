@@ -47,8 +47,8 @@ impl Table {
     }
 
     fn push(&mut self, cells: &[f64], is_discarded: bool) {
-        let whole_rows = cells.len() - cells.len() % self.width;
-        self.cells.extend(cells.iter().take(whole_rows));
+        let cells_in_whole_rows = cells.len() - cells.len() % self.width;
+        self.cells.extend(cells.iter().take(cells_in_whole_rows));
         self.unit_ends.push((self.cells.len(), is_discarded));
     }
 

@@ -6,8 +6,8 @@ use tributary_dp::Part;
 
 /// The computation that a round performs.
 ///
-/// Add new variants at the end: budget ledgers add costs in this order, rounding each sum up, so stored ledgers verify
-/// only in this order.
+/// Add new variants at the end: budget ledgers add costs in the order of the variants, rounding each partial sum
+/// upwards, so stored ledgers verify only in this order.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
@@ -37,8 +37,8 @@ struct Properties {
     /// The unique byte that identifies the operation in a round's context, the hash of everything that an attempt
     /// depends on.
     code: u8,
-    /// The partition of privacy units that is summed when some are held out. It determines the nodes' inputs, the job's
-    /// privacy cost and its privacy statement.
+    /// Which privacy units the operation sums over if the job holds some out: the training units, the held-out units,
+    /// or all. This choice determines the nodes' inputs, the job's privacy cost and its privacy statement.
     part: Part,
     /// Whether this is a fairness operation, which runs after the last evaluation.
     compares_groups: bool,
@@ -90,7 +90,7 @@ impl Operation {
         self.properties().code
     }
 
-    /// Returns the partition of privacy units that is summed when some are held out.
+    /// Returns which privacy units the operation sums over if the job holds some out for evaluation.
     #[must_use]
     pub fn part(self) -> Part {
         self.properties().part

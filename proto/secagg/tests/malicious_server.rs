@@ -185,8 +185,8 @@ fn tampered_share_ciphertexts_convict_the_aggregator() {
         let [(by, dealer, why)] = outcome.complaints.as_slice() else { panic!("{outcome:?}") };
         assert_eq!((*by, *dealer), (VICTIM, NodeIndex(2)));
         assert!(why.contains(expected_text), "{why}");
-        // The aggregator's state machine is honest and sent no such relay, so it evicts the node that accepted it, and
-        // no other.
+        // The aggregator's state machine is honest and sent no such relay, so it evicts the victim, which acknowledged
+        // the tampered relay, and no other node.
         let expected_text = "acknowledged a share relay other than the one it was sent";
         assert_eq!(outcome.evicted, BTreeMap::from([(VICTIM, expected_text.to_owned())]));
         assert!(outcome.evidence.is_empty(), "there is no evidence against the victim");

@@ -44,7 +44,7 @@ pub enum TransportError {
     /// The proxy is unreachable or refuses the tunnel.
     #[error(
         "{endpoint}: cannot be reached through the proxy {proxy}: {problem}; check `proxy` in the \
-         configuration, HTTPS_PROXY and NO_PROXY, and ask for this address to be allowed"
+         configuration, HTTPS_PROXY and NO_PROXY, and ask the proxy's administrator to allow the aggregator's address"
     )]
     Proxy { endpoint: String, proxy: String, problem: String },
     /// None of the aggregator's addresses answers. `each` lists the distinct error messages of the attempts.

@@ -83,7 +83,8 @@ impl Forwarder {
     }
 }
 
-/// Returns options with a very long handshake timeout, so that only the inactivity timeout detects a frozen server.
+/// Returns options with a very long handshake timeout, so that only the inactivity timeout (`silence_limit`) detects a
+/// frozen server.
 fn options() -> ClientOptions {
     ClientOptions {
         handshake_timeout: HOUR,

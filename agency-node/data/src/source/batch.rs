@@ -1,8 +1,8 @@
 //! Dictionary-encoded column batches of a few thousand rows. Each row has a code per column, and each code identifies a
 //! cell value in that column's dictionary.
 //!
-//! A cell is delivered once, with the first batch that uses its code. Consumers process it then, exactly as they would
-//! in a row, and cache the result by code. Batches are independent of the file format.
+//! A cell is delivered once, with the first batch that uses its code. Consumers process the cell then, exactly as they
+//! would when reading row by row, and cache the result by code. Batches are independent of the file format.
 
 use std::ops::Range;
 
@@ -104,7 +104,8 @@ impl EncodedColumn {
         self.new_cells.start(0, 0);
     }
 
-    /// Makes the column constant. All rows refer to the first of `new_cells`, which is missing until it is set.
+    /// Makes the column constant. All rows refer to the first of `new_cells`, which holds a missing value until the
+    /// caller sets it.
     pub(crate) fn fill(&mut self, rows: usize) {
         self.start(0);
         self.new_cells.push();

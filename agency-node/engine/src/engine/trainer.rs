@@ -1,5 +1,6 @@
 //! Tracks the creation of an offered job's trainer, which may have to load a base model or start a program. Another
-//! thread does that and the offer is answered afterwards, so other jobs, cancellations and heartbeats are not blocked.
+//! thread creates the trainer and the offer is answered afterwards, so other jobs, cancellations and heartbeats are not
+//! blocked.
 //!
 //! This module starts no thread and is independent of the model.
 
@@ -79,8 +80,8 @@ impl Engine {
         self.trainer.take_if(|(owner, _)| *owner == job.hash().0).map(|(_, trainer)| trainer)
     }
 
-    /// Drops a finished trainer if its job has ended, or is waiting for an approval or a permitted hour, which may take
-    /// days.
+    /// Drops a fully created trainer if its job has ended, or is waiting for an approval or a permitted hour, which may
+    /// take days.
     pub(super) fn drop_unused_trainer(&mut self) {
         let is_awaited = |job: &[u8; 32]| {
             self.waiting.iter().any(|waiting| waiting.hash == *job && waiting.lacks_trainer())

@@ -38,7 +38,7 @@ impl Renew {
             None => renew_with_certificate(&dir, &config).await?,
         }
         let expiry = dir.credentials(&config)?.not_after()?;
-        println!("{} is a member until {}", config.agency, certificate::utc(expiry));
+        println!("the certificate of {} is valid until {}", config.agency, certificate::utc(expiry));
         Ok(())
     }
 }
@@ -46,8 +46,8 @@ impl Renew {
 async fn renew_with_certificate(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
     if config.tls.is_some() {
         bail!(
-            "the certificate comes from the agency's own authority ([tls] in node.toml): renew it there, under the \
-             same path; the daemon detects the change"
+            "the certificate comes from the agency's own authority ([tls] in node.toml): have that authority \
+             renew it, and overwrite the old certificate file; the daemon detects the change"
         );
     }
     let credentials = dir.credentials(config)?;

@@ -1,5 +1,6 @@
-//! Queue positions, and the operations that hold, resume, prioritise and retire jobs. Local and remote calls share this
-//! code, and the caller's role is checked before they reach it.
+//! Queue positions, and the operations that hold, resume, prioritise and retire jobs. To *retire* a finished job is to
+//! hide it from listings. Local and remote calls share this code, and the caller's role is checked before they reach
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -28,8 +29,8 @@ pub struct QueuePositions {
     lost: BTreeMap<String, Vec<String>>,
     /// Jobs that cannot store a round now, with the cause.
     stalled: BTreeMap<String, String>,
-    /// Agencies whose nodes refuse to connect because their budget ledger is outdated, with the time at which that
-    /// began.
+    /// Agencies whose nodes refuse to connect because their budget ledger is outdated, with the time at which each node
+    /// began to refuse.
     refusing_since: BTreeMap<String, i64>,
     visibility: JobVisibility,
 }

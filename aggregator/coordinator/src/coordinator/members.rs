@@ -22,13 +22,15 @@ pub(super) struct Member {
     pub(super) resume: Resume,
     /// The reason why the agency defers the job.
     pub(super) deferral: Option<RefusalReason>,
-    /// The agency's reason for being busy. It has a session, but counts as disconnected until it gets a new offer.
+    /// The agency's reason for being busy. A busy agency has a session, but counts as disconnected until it gets a new
+    /// offer.
     pub(super) busy: Option<String>,
     /// The previous busy reason, kept so that repeated offers do not log it again.
     busy_last: Option<String>,
     /// The reason why the agency is excluded from the job, if it is.
     pub(super) excluded: Option<String>,
-    /// The number of attempts for which the agency is suspended because it delayed, left or broke the last one.
+    /// The number of attempts for which the agency is suspended because it was late, dropped out or violated the
+    /// protocol in the last attempt.
     pub(super) suspended_attempts: u8,
     /// The number of protocol violations.
     pub(super) strikes: u8,
@@ -244,8 +246,8 @@ impl Coordinator {
         }
     }
 
-    /// Whether enough agencies remain after excluding one more. A job without noise needs the whole roster, even if an
-    /// early manifest version's thresholds allow fewer.
+    /// Whether enough agencies remain after excluding one more. A job without noise needs the whole roster, even if the
+    /// thresholds of an old manifest format version allow fewer agencies.
     fn can_exclude_one_more(&self) -> bool {
         let (plan, excluded) = (self.job.plan(), self.excluded().len());
         let remaining = self.members.len().saturating_sub(excluded);
@@ -399,7 +401,7 @@ impl Coordinator {
 
     /// Suspends a node for one attempt after a protocol violation, and excludes it after `MAX_STRIKES` violations. One
     /// violation proves little, because the coordinator cannot tell which of two contradicting nodes is honest.
-    /// `at_once` excludes it immediately, for proven violations and those that would force a new key agreement.
+    /// `at_once` excludes `node` immediately, for proven violations and those that would force a new key agreement.
     pub(super) fn penalise(&mut self, node: NodeIndex, why: &str, at_once: bool) {
         let Some(member) = self.member_mut(node) else { return };
         member.suspended_attempts = 1;
@@ -430,8 +432,8 @@ impl Coordinator {
         }
     }
 
-    /// Returns the eligible nodes that have enough eligible peers. Suspended nodes are included only if the cohort
-    /// would otherwise be too small.
+    /// Returns the connected, eligible nodes whose masks can be removed: each has at least `shamir_t` holders of its
+    /// secret shares in the returned set. Suspended nodes are included only if the cohort would otherwise be too small.
     pub(super) fn cohort(&self) -> NodeSet {
         let roster = self.job.roster();
         let choose = |include_suspended: bool| {

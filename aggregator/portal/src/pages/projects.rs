@@ -112,7 +112,7 @@ pub(super) async fn field(
     if open.is_empty() && problem.is_none() {
         return Ok(Markup::default());
     }
-    let mut choices = vec![("", "Your matching project, if there is one".to_owned())];
+    let mut choices = vec![("", "Your project with this dataset, if there is one".to_owned())];
     choices.extend(
         open.iter().map(|one| (one.name(), format!("{}: {}", one.name(), one.project.title))),
     );

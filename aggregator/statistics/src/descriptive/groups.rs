@@ -136,8 +136,8 @@ pub(super) fn describe_counts(weight: Option<&str>, context: &Context) -> Vec<St
     persons.into_iter().chain(weights).collect()
 }
 
-/// Returns the weight that forecasts assume for every record, which is half the upper bound, and a note that states
-/// this assumption.
+/// Returns the weight that forecasts assume for every record, which is half the weight column's upper bound (1 without
+/// a weight column), and a note that states this assumption.
 pub(super) fn assumed_weight(weight: Option<&str>, context: &Context) -> (f64, String) {
     match weight.and_then(|name| variable_kind(context, name)) {
         Some(VariableKind::Number { max, .. }) => (

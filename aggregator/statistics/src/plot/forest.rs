@@ -113,7 +113,8 @@ pub fn forest(plot: &Forest) -> Figure {
     canvas.finish((width, bottom + 56.0), &plot.title, description)
 }
 
-/// Returns round values on the axis, in order of preference. `range` is logarithmic for ratios.
+/// Returns round values on the axis, in order of preference. For ratios, `range` holds the natural logarithms of the
+/// axis ends, but the returned values are ratios.
 fn candidate_ticks(range: (f64, f64), is_ratio: bool) -> Vec<f64> {
     let (low, high) = if is_ratio { (range.0.exp(), range.1.exp()) } else { range };
     // The value that means no effect comes first: 1 for ratios, and 0 otherwise.

@@ -9,7 +9,7 @@ impl JobSpec {
     /// Checks that a new job reads the person identifier column under no other name. `key` normalises a column name.
     ///
     /// # Errors
-    /// If another column name refers to it. The message gives both names.
+    /// If another column name in the job refers to the person identifier column. The message gives both names.
     pub fn check_person_column(&self, key: impl Fn(&str) -> String) -> Result<(), SpecError> {
         let Some(person) = &self.data.person_column else { return Ok(()) };
         let others = self.columns_read().into_iter().filter(|read| !read.is_person_id);

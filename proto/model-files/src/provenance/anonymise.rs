@@ -56,8 +56,8 @@ impl Lineage {
         Some(DatasetUse {
             agency: UNNAMED.to_owned(),
             dataset: contributing.first()?.dataset.clone(),
-            // Use the total over all agencies, as the model card does. Otherwise the difference between the two totals
-            // would reveal the record count of the agencies that contributed to no round.
+            // Use the total over all agencies, as the model card does. Otherwise the difference between the model
+            // card's total and this one would reveal the record count of the agencies that contributed to no round.
             declared_records: self.datasets.iter().map(|used| used.declared_records).sum(),
             // Use the job's round count, because every round includes most of the agencies.
             rounds: self.rounds,

@@ -32,6 +32,7 @@ pub(super) struct Uploading {
     partial: BTreeMap<NodeIndex, PartialUpload>,
     /// Concurrent uploads allowed in addition to the configured number, because of slow uploads.
     extra_turns: usize,
+    /// The root hash of each completely uploaded vector, by node.
     roots: BTreeMap<NodeIndex, Digest>,
     shape: Shape,
     /// The running sum of all completed uploads and of the received chunks of unfinished ones.
@@ -198,8 +199,8 @@ impl Phase for Uploading {
         }
         let Self { relays, granted, granted_hash, roots, sum, .. } = *self;
         let survivors = NodeSet::from_nodes(core.config.roster.size(), roots.keys().copied());
-        // Abort if a survivor has too few surviving share holders to reconstruct its self mask. It cannot be excluded
-        // instead, because its vector is already in the sum.
+        // Abort if a survivor has too few surviving share holders to reconstruct its self mask. That survivor cannot be
+        // excluded instead, because its vector is already in the sum.
         let need = core.config.roster.thresholds.shamir_t;
         let min_holders = core.graph.min_holders(&survivors);
         if let Some(short) = Shortfall::check(AbortReason::TooFewShares, min_holders, need) {

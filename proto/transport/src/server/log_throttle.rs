@@ -18,8 +18,8 @@ impl LogThrottle {
         Self { lines, window, current_window: Mutex::default() }
     }
 
-    /// Returns `None` if the line must be suppressed. Otherwise returns the number of lines suppressed in the previous
-    /// window, which is reported once.
+    /// Returns `None` if the line must be suppressed. For the first line of a window, returns the number of lines
+    /// suppressed in the previous window, and for every other admitted line `Some(0)`.
     pub fn admit_line(&self, now: Instant) -> Option<u64> {
         let mut current_window = self.current_window.lock().unwrap_or_else(PoisonError::into_inner);
         let (since, count) = current_window.get_or_insert((now, 0));

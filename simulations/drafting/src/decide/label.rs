@@ -16,7 +16,7 @@ use crate::detect::words::{self, Cleaning, FEW_NUMBERS};
 use crate::plan::{Plan, is_one_of, reference};
 use crate::profile::columns::Column;
 
-/// Non-negative integers are treated as counts if the largest is at least this many times the mean. Grades and
+/// Non-negative integers are treated as counts only if the largest is at least this many times the mean. Grades and
 /// categorical codes have no such tail.
 const COUNT_TAIL: f64 = 3.0;
 
@@ -26,7 +26,7 @@ const MIN_LARGEST_COUNT: f64 = 6.0;
 /// A target is treated as counts only if its mean is below this. Larger integers could equally be sums of money.
 const MAX_MEAN_COUNT: f64 = 100.0;
 
-/// Up to this many classes are named in the decisions.
+/// A note to the user lists the target's classes only if there are at most this many.
 const MAX_NAMED_CLASSES: usize = 8;
 
 /// The user's options for the target.
@@ -43,6 +43,7 @@ pub(crate) struct Request<'a> {
     /// Whether sentinels and the extremes of a heavy tail are kept as they are.
     pub keeps_sentinels: bool,
     pub epsilon: Option<f64>,
+    /// How many persons must share a class before the job lists it.
     pub threshold: Threshold,
 }
 
@@ -214,7 +215,7 @@ fn numeric_target(
                 let text = format!(
                     "The target {name:?} has a heavy tail, and at this epsilon the noise for its full range would \
                      swamp the signal. About {} are clamped to the range {min} to {max}, which moves the mean \
-                     prediction by up to a tenth.",
+                     prediction by up to a tenth of the target's mean absolute deviation from its median.",
                     count_of_rows((share * column.numbers.count as f64).ceil().max(1.0) as u64)
                 );
                 plan.decisions

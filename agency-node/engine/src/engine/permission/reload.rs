@@ -35,6 +35,7 @@ impl Engine {
             (job.manifest().spec.dataset.clone(), job.dataset_version.clone());
         let hidden_columns = self.hidden_columns(&job.manifest().spec);
         let Some(job) = self.jobs.get_mut(hash) else { return };
+        // If the job's privacy cost relies on a fixed set of held-out records, the job must not load another table.
         if job.mark_table_changed() {
             return;
         }

@@ -72,7 +72,8 @@ fn failing_hanging_or_missing_program_returns_an_error() {
     assert!(missing.unwrap_err().contains("cannot be started"));
 }
 
-/// A call can outlive its hook after a disk outage, when the daemon continues with a new hook.
+/// After a disk outage the daemon creates a new `Hook`, while the program that the old `Hook` started may still be
+/// running.
 #[cfg(unix)]
 #[tokio::test]
 async fn a_call_that_has_outlived_its_hook_ends_before_the_next_begins() {

@@ -114,7 +114,7 @@ pub(super) async fn apply(
         Change::Decide { job, decision } => {
             let text = serde_json::to_string(decision);
             let text = text.map_err(|e| StorageError::Corrupt(e.to_string()))?;
-            // No steward is asked again until the approval expires.
+            // Clear the mark that a steward has been asked, so that the node can ask again once an approval expires.
             for clear_pending_flag in [
                 "UPDATE request SET asked = 0 WHERE job = ?",
                 "UPDATE study SET asked = 0 WHERE hash = ?",
@@ -139,8 +139,8 @@ pub(super) async fn advance_clock(
     Ok(())
 }
 
-/// Stores a request unless it exists. If there are too many, the oldest are deleted: first ended ones, and then pending
-/// ones, which return if they are offered again.
+/// Stores a request unless it exists. If more than `MAX_WAITING` requests have no decision, the oldest are deleted:
+/// first those of ended jobs, and then pending ones. A deleted request is stored again if its job is offered again.
 pub(super) async fn open_request(
     connection: &mut SqliteConnection,
     (job, manifest): (&str, &str),
@@ -293,7 +293,7 @@ impl Storage {
         advance_clock(&mut connection, at).await
     }
 
-    /// Overwrites the latest observed time, when an operator knows that it was wrong.
+    /// Overwrites the latest observed time, when an operator knows that the stored time came from a wrong clock.
     ///
     /// # Errors
     /// Fails on database errors.

@@ -15,7 +15,7 @@ pub(super) struct Table {
     /// The output gradients, `[U, T, width]` in f32.
     values: Tensor,
     /// Number of positions per unit, `T`.
-    terms: usize,
+    positions: usize,
     width: usize,
     /// For each row of `gradient_rows`, its unit (relative to the range of the last `compute`) and its table index.
     row_keys: Vec<(usize, usize)>,
@@ -27,12 +27,12 @@ impl Table {
     /// Creates the gradients from the looked-up `indices`, `[U, T]`, and the f32 output gradients `values`,
     /// `[U, T, width]`.
     pub(super) fn new(indices: &Tensor, values: Tensor) -> Result<Self, PerSampleError> {
-        let (terms, width) = (values.size()[1] as usize, values.size()[2] as usize);
+        let (positions, width) = (values.size()[1] as usize, values.size()[2] as usize);
         let indices = indices.f_to_kind(Kind::Int64)?;
         let mut list = vec![0i64; indices.numel()];
         indices.f_copy_data(&mut list, indices.numel())?;
         let (row_keys, gradient_rows, buffer) = (Vec::new(), Vec::new(), Vec::new());
-        Ok(Self { indices: list, values, terms, width, row_keys, gradient_rows, buffer })
+        Ok(Self { indices: list, values, positions, width, row_keys, gradient_rows, buffer })
     }
 
     /// Calls `visit` for every position of `units`, with the unit's offset in that range, the table index and the
@@ -43,10 +43,10 @@ impl Table {
         mut visit: impl FnMut(usize, usize, &[f32]),
     ) -> Result<(), PerSampleError> {
         copy_units(&self.values, units, &mut self.buffer)?;
-        let indices = self.indices.iter().skip(units.start * self.terms);
+        let indices = self.indices.iter().skip(units.start * self.positions);
         let values = self.buffer.chunks_exact(self.width.max(1));
         for (position, (index, value)) in indices.zip(values).enumerate() {
-            visit(position / self.terms, *index as usize, value);
+            visit(position / self.positions, *index as usize, value);
         }
         Ok(())
     }
@@ -54,19 +54,19 @@ impl Table {
 
 impl UnitGradients for Table {
     fn values_per_unit(&self) -> usize {
-        self.terms * self.width
+        self.positions * self.width
     }
 
     fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
         copy_units(&self.values, &units, &mut self.buffer)?;
         self.row_keys.clear();
         self.gradient_rows.clear();
-        let terms = self.terms.max(1);
-        let indices = self.indices.chunks_exact(terms).skip(units.start);
-        let values = self.buffer.chunks_exact(terms * self.width.max(1));
-        let mut order: Vec<usize> = (0..terms).collect();
+        let positions = self.positions.max(1);
+        let indices = self.indices.chunks_exact(positions).skip(units.start);
+        let values = self.buffer.chunks_exact(positions * self.width.max(1));
+        let mut order: Vec<usize> = (0..positions).collect();
         for (unit, ((indices, values), squared)) in indices.zip(values).zip(squared).enumerate() {
-            // Positions with the same index are added in their order.
+            // Positions with the same index are added in ascending order of position.
             order.sort_unstable_by_key(|position| (indices[*position], *position));
             let unit_start = self.gradient_rows.len();
             for positions_with_index in order.chunk_by(|a, b| indices[*a] == indices[*b]) {

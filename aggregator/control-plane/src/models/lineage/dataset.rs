@@ -33,7 +33,8 @@ pub struct DatasetUses {
 pub struct DatasetUse {
     /// The job's identifier.
     pub job: String,
-    /// The predecessor job that trained on the dataset, if this job inherited it only by continuing that job's model.
+    /// The predecessor job that trained on the dataset, if this job used the dataset only indirectly, by continuing
+    /// that job's model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub through: Option<String>,
     /// The model's exports, oldest first.

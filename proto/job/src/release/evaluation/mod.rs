@@ -41,7 +41,7 @@ pub struct ModelSelection {
 
 /// Minimum number of held-out persons at which an evaluation counts each person once. Counting all of a person's
 /// records up to the clip norm biases accuracy by up to 2 percentage points. Counting each person once avoids this bias
-/// but lowers the signal-to-noise ratio, which is the larger error below this number of persons.
+/// but lowers the signal-to-noise ratio. With fewer persons than this, the added error from noise exceeds the bias.
 const MIN_PERSONS_TO_COUNT_ONCE: f64 = 5000.0;
 
 pub(super) struct Evaluation;
@@ -193,8 +193,8 @@ impl OperationPlan {
     }
 }
 
-/// Whether evaluation counts each person once. Enough persons must be held out even if each has the maximum number of
-/// records.
+/// Whether evaluation counts each person once. At least `MIN_PERSONS_TO_COUNT_ONCE` persons must be held out even if
+/// each has the maximum number of records.
 pub(super) fn counts_once(job: &PlanInputs<'_>) -> bool {
     let held_out = job.spec.evaluation.map_or(0.0, |e| e.holdout) * job.records as f64;
     job.version.counts_persons_once()
@@ -203,7 +203,8 @@ pub(super) fn counts_once(job: &PlanInputs<'_>) -> bool {
         && held_out >= MIN_PERSONS_TO_COUNT_ONCE * f64::from(job.spec.data.records_per_person())
 }
 
-/// Builds the stopping and selection rules of a job with periodic evaluations.
+/// Builds the stopping and selection rules of a job with periodic evaluations. `n` is the number of agencies assumed to
+/// add noise.
 pub(crate) fn rules(spec: &JobSpec, operation: &OperationPlan, n: u16) -> Option<SelectionRules> {
     let evaluation = spec.evaluation.filter(|e| e.every.is_some())?;
     let stopping = evaluation.stopping;

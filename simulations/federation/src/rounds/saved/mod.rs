@@ -35,7 +35,7 @@ pub struct SavedRounds {
     /// Whether the interrupted run had different inputs.
     inputs_changed: bool,
     restored: RestoredRun,
-    /// The valid lengths of this run's files.
+    /// The lengths of this run's files up to the last completely saved round.
     written: Lengths,
     /// The file lock that makes this process the folder's only writer. The operating system releases it when the
     /// process ends.
