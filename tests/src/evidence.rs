@@ -31,7 +31,7 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    /// Reads and checks an export.
+    /// Reads and verifies a folder of exported evidence.
     ///
     /// # Panics
     /// If any check fails.

@@ -13,7 +13,7 @@ const ORIGIN_SPSS: i64 = -141_428;
 
 const MILLIS_PER_DAY: i64 = SECONDS_PER_DAY * 1000;
 
-/// The days from 0001-01-01 to 9999-12-31.
+/// The dates from 0001-01-01 to 9999-12-31, in days since 1970-01-01.
 const VALID_DAYS: std::ops::RangeInclusive<i64> = -719_162..=2_932_896;
 
 /// Year and month of each day that followed a leap second. Stata's `%tC` counts leap seconds.

@@ -1,10 +1,10 @@
 //! The aggregator's audit log of enrolments, revocations, submissions, exports and other actions. It is hash-chained
 //! and signed with the key that agencies pin. Rounds are logged in each job log instead.
 //!
-//! An event is appended after its action, so a crash between the two leaves an action without an event, although its
-//! effect is in the database. Asynchronous events, such as the end of a job, are detected in the database and appended
-//! later ([`crate::notices`]). The log contains no secrets, and a caller without a valid token or other credential
-//! cannot add events to it.
+//! An event is appended after its action, so a crash between the two leaves an action without an event, although the
+//! action's effect is in the database. Asynchronous events, such as the end of a job, are detected in the database and
+//! appended later ([`crate::notices`]). The log contains no secrets, and a caller without a valid token or other
+//! credential cannot add events to it.
 
 use std::sync::Arc;
 
@@ -75,12 +75,12 @@ pub enum AuditEvent {
         /// The reason shown to the user.
         reason: String,
     },
-    /// The provider no longer grants a user's role, so the role's certificates and sessions have ended.
+    /// The provider no longer grants a user's role, so that user's certificates and sessions for the role have ended.
     RoleEnded {
         /// Role and name.
         member: String,
     },
-    /// A user approved the code of a command-line sign-in, which allows a certificate in the user's name.
+    /// A user approved the code of a command-line sign-in, so the command may obtain a certificate in the user's name.
     CommandAllowed {
         /// The machine that the command claims to run on.
         machine: String,
@@ -146,11 +146,11 @@ pub enum AuditEvent {
         /// The job's identifier.
         job: String,
     },
-    /// A job was held, resumed, moved to the front of the queue or retired.
+    /// A job was held, resumed, moved to the front of the queue or retired (hidden from listings).
     JobArranged {
         /// The job's identifier.
         job: String,
-        /// The action taken.
+        /// The action taken. `released` means resumed after a hold.
         how: &'static str,
     },
     /// Agencies were asked for access to a dataset.
@@ -408,8 +408,8 @@ impl Actor {
         self.log_event_once(store, event, dedup_key).await.map(drop)
     }
 
-    /// Marks `dedup_key` as logged and appends the event in one transaction. Returns false, and appends nothing, if the
-    /// key has no pending event.
+    /// Marks `dedup_key` as logged and appends the event in one transaction. Returns false, and appends nothing, if no
+    /// event for that key is waiting to be logged, for example because another process has logged it.
     pub(crate) async fn log_event_once(
         &self,
         store: &Store,

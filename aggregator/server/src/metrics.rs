@@ -100,7 +100,7 @@ impl Metrics {
             sessions: set.register("sessions", "Agencies with an open session"),
             connected: set.register(
                 "agency_connected",
-                "Whether an agency has an open session, since this process started",
+                "Whether an agency has an open session now; lists the agencies seen since this process started",
             ),
             job: set.register("job", "Running training jobs, one sample each"),
             certified_by_job: set.register("job_certified_rounds", "Certified rounds of each running training job"),
@@ -114,7 +114,7 @@ impl Metrics {
             query_seconds: set.register_duration("question_duration", "Time from a query's offer to its end"),
             round_seconds: set.register_duration(
                 "round_duration",
-                "Time from the start of a round, or the end of the previous one, to its certificate",
+                "Time to certify a round, since the previous certificate or the job's start in this process",
             ),
             phase_seconds: set.register_with_unit(
                 "phase_duration",
@@ -123,7 +123,7 @@ impl Metrics {
                 Family::new_with_constructor(duration_histogram as fn() -> Histogram),
             ),
             received: set.register_bytes("received", "Protocol frames received from agencies"),
-            sent: set.register_bytes("sent", "Protocol frames and states handed to sessions"),
+            sent: set.register_bytes("sent", "Protocol frames and model states for agencies"),
             not_after: set.register_with_unit(
                 "certificate_not_after_timestamp",
                 Unit::Seconds,

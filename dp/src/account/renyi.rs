@@ -9,7 +9,8 @@ use crate::accountant::orders;
 use crate::budget::{CRYPTO_ADVANTAGE, MASKING_FAILURE};
 
 /// Candidate shares of delta to withhold from the conversion to (epsilon, delta). The smallest that covers the
-/// non-noise terms of [`SUPPORTED_JOBS`] jobs is used. Even half of delta costs only `ln 2 / (order - 1)` in epsilon.
+/// non-noise terms of [`SUPPORTED_JOBS`] jobs is used. Even withholding half of delta costs only `ln 2 / (order - 1)`
+/// in epsilon.
 const RESERVED_SHARES: [f64; 4] = [1e-3, 1e-2, 1e-1, 0.5];
 
 /// The minimum share of delta withheld from conversion.
@@ -18,9 +19,9 @@ pub const MIN_RESERVED_SHARE: f64 = RESERVED_SHARES[0];
 /// Number of jobs whose non-noise terms the reserved delta must cover.
 const SUPPORTED_JOBS: f64 = 100.0;
 
-/// Returns the share of the reserved delta that non-noise terms consume. A value above 1 means that they exceed it.
-/// `additive` is the sum of failure probabilities. `distance`, between the real and ideal distributions, is multiplied
-/// by `1 + e^epsilon`.
+/// Returns the share of the reserved delta that non-noise terms consume. A value above 1 means that the reserved delta
+/// is too small. `additive` is the sum of failure probabilities. `distance`, between the real and ideal distributions,
+/// is multiplied by `1 + e^epsilon`.
 pub(super) fn delta_share(epsilon: f64, reserved_delta: f64, additive: f64, distance: f64) -> f64 {
     let used = (1.0 + exp(epsilon)) * distance + additive;
     used * (1.0 + 1e-12) / reserved_delta.next_down()
@@ -35,7 +36,7 @@ pub(super) fn reserved_share(epsilon: f64, delta: f64) -> Option<f64> {
         .find(|reserved| delta_share(epsilon, delta * reserved, additive, distance) <= 1.0)
 }
 
-/// The part of delta that conversion may spend, rounded down.
+/// The part of delta that is used in the conversion from Renyi divergence to (epsilon, delta), rounded down.
 pub(super) fn spendable_delta(delta: f64, share_reserved: f64) -> f64 {
     (delta * (1.0 - share_reserved)).next_down()
 }
@@ -47,8 +48,8 @@ pub fn conversion_cost(order: u32, delta: f64) -> f64 {
     ((a - 1.0) / a).ln() - (delta.ln() + a.ln()) / (a - 1.0)
 }
 
-/// Returns the order that leaves the most budget for a Gaussian mechanism. Its Renyi divergence is proportional to `a`,
-/// so this order maximises `(epsilon - conversion) / a`.
+/// Returns the order that leaves the most budget for a Gaussian mechanism. That mechanism's Renyi divergence is
+/// proportional to the order `a`, so the best order maximises `(epsilon - conversion_cost(a, delta)) / a`.
 pub fn best_order(epsilon: f64, delta: f64) -> Option<u32> {
     if !(epsilon.is_finite() && delta > 0.0 && delta < 1.0) {
         return None;

@@ -22,7 +22,7 @@ pub enum BudgetError {
     /// The part of delta that is reserved for terms other than noise would be exceeded.
     #[error(
         "dataset {dataset}: {jobs} jobs have used up the part of delta {delta:e} that is reserved for masking, \
-         sampling and cryptography. A job's share of it grows with the epsilon limit, so a lower limit allows more \
+         sampling and cryptography. The delta used per job grows with the epsilon limit, so a lower limit allows more \
          jobs (`agency-node budget tighten`)"
     )]
     DeltaExhausted {
@@ -35,9 +35,9 @@ pub enum BudgetError {
     },
     /// The ledger whose spending is being imported has incompatible accounting terms for this dataset.
     #[error(
-        "dataset {0} was registered in the other ledger with other terms, so its spending cannot be added to this \
-         ledger: register it with the same --epsilon-limit, --delta and --unit. If it shares a budget in the other \
-         ledger, share the same budget here (`agency-node dataset share-budget`)"
+        "dataset {0} was registered in the other ledger with other settings, so its spending cannot be added to this \
+         ledger: register it here with that ledger's --epsilon-limit, --delta and --unit. If it shares a budget in \
+         that ledger, share the same budget here (`agency-node dataset share-budget`)"
     )]
     IncompatibleTerms(String),
     /// The new limit is not lower, or leaves nothing to spend.
@@ -47,7 +47,8 @@ pub enum BudgetError {
     NotTighter {
         /// The current epsilon limit.
         limit: f64,
-        /// Epsilon of the smallest possible release, which a new limit must exceed.
+        /// The epsilon that the account would report for one noisy sum, however large its noise. A new limit must
+        /// exceed this value.
         min_epsilon: f64,
     },
     /// The job's privacy unit does not cover the account's, as with a record-level job on a person-level budget.
@@ -126,7 +127,7 @@ pub enum BudgetError {
 pub struct BudgetShortfall {
     /// The dataset.
     pub dataset: String,
-    /// Epsilon after the job.
+    /// The total epsilon spent and reserved if the job were accepted.
     pub epsilon_after_job: f64,
     /// Epsilon spent and reserved now.
     pub committed: f64,
@@ -136,7 +137,7 @@ pub struct BudgetShortfall {
     pub limit: f64,
     /// The account's delta.
     pub delta: f64,
-    /// Settings that would fit, or `None` if they were not computed.
+    /// Job settings that would fit into the remaining budget, or `None` if they were not computed.
     pub advice: Option<BudgetAdvice>,
 }
 

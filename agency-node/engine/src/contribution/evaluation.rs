@@ -11,7 +11,7 @@ use super::{Contribution, ContributionError, LocalSum, RoundInput, mean};
 pub(super) struct Evaluation;
 
 impl Contribution for Evaluation {
-    /// If the privacy unit is the agency, the contribution is the mean over its records.
+    /// If the privacy unit is the agency, the contribution is the mean over the agency's held-out records.
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         let held_out = input.sample()?;
         let RoundInput { operation, data, persons, full_parameters, state, .. } = *input;

@@ -2,8 +2,9 @@
 //! caller supplies.
 //!
 //! This is the production code up to masking. It must not have access to an identity, key, context, budget or
-//! connection, so its output cannot enter a round, whose vectors are masked under that round's keys. The seed is known,
-//! so the output gives no privacy and is only for synthetic records. The daemon never calls this module.
+//! connection, so its output cannot enter a round, because a round's vectors must be masked under that round's keys.
+//! The seed is known, so the output gives no privacy and is only for synthetic records. The daemon never calls this
+//! module.
 
 use tributary_data::Dataset;
 use tributary_dp::{DiscreteGaussian, PreparedNoise, SecretRng};
@@ -17,9 +18,9 @@ use crate::contribution::{self, AttemptContext};
 /// Computes one node's unmasked vector for one round. The production code samples, clips, sums, scales, clamps and
 /// rounds the records' contributions, and adds the noise share.
 ///
-/// `noise` is the sampler of the operation's release, from `Release::sampler`. A decaying learning rate keeps its
-/// initial value. The result has `vector_len` two's complement integers (lanes), of which only the lowest `lane_bits`
-/// bits are significant.
+/// `noise` is the sampler of the operation's release, from `Release::sampler`. The round is treated as the first
+/// training round, so no learning-rate decay applies. The result has `vector_len` two's complement integers (lanes), of
+/// which only the lowest `lane_bits` bits are significant.
 ///
 /// # Errors
 /// Fails if the model, the state and the operation are inconsistent, or if the operation is private and there is no

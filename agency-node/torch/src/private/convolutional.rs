@@ -1,8 +1,7 @@
 //! The network of the `cnn` family: blocks of a convolution, ReLU and max-pooling, then one
 //! linear head.
 //!
-//! The inputs are flattened images, followed by their labels. This module is independent of
-//! clipping and files.
+//! The inputs are two tensors: the flattened images and their labels. This module is independent of clipping and files.
 
 use tch::Tensor;
 use tributary_job::spec::CnnShape;

@@ -33,11 +33,11 @@ pub fn float_error(max_records: usize) -> f64 {
 /// `max_units` units that have at most `max_records` records together.
 ///
 /// # Derivation
-/// A unit's records are not summed separately: each enters the sum with the unit's factor f, so a term is `f g_i a_i`,
-/// with output gradient `g_i` and layer input `a_i`, and the terms of one unit may cancel. Their sum has a norm of at
-/// most C, because the factor comes from an upper bound on the norm that allows for rounding error (see
+/// A unit's records are not summed separately: each enters the sum with the unit's clip factor f, so a term is
+/// `f g_i a_i`, with output gradient `g_i` and layer input `a_i`, and the terms of one unit may cancel. Their sum has a
+/// norm of at most C, because the factor comes from an upper bound on the norm that allows for rounding error (see
 /// [`ClipNorm::factor_of_sum`](crate::numerics::clipping::ClipNorm::factor_of_sum)); but the summation error grows with
-/// A, the sum of the records' gradient norms. It remains bounded because the factor also keeps
+/// A, the sum of the records' gradient norms. That error remains bounded because the factor also keeps
 /// `f A <= C / MIN_NORM_FRACTION`. Hence, with m units, `gamma_k * m * C / MIN_NORM_FRACTION` bounds the error of one
 /// sum, and `eta = 2 m gamma_k / MIN_NORM_FRACTION`. Units are packed into microbatches in order, as many as fit, so
 /// any two neighbouring microbatches hold more than [`MICROBATCH`] records, and the same goes for groups of
@@ -58,11 +58,11 @@ pub fn unit_float_error(max_units: usize, max_records: usize) -> f64 {
 /// # Derivation
 /// A group ends when the next unit, of at most [`MICROBATCH`] records, does not fit. So there are at most
 /// `ceil(records / (GROUP - MICROBATCH))` groups. Let `K` be that number plus 64 for the microbatches within a group;
-/// it bounds the additions that follow a microbatch's sum. By [`float_error`]'s argument, a one-record unit adds an
-/// error of at most `gamma_(GROUP + K) C`, in whatever order its group is summed. In a unit of several records, terms
-/// may cancel, and their norms add up to at most `C / MIN_NORM_FRACTION` (see [`unit_float_error`]). They cancel within
-/// one microbatch, however, and later additions involve only sums of whole units, each of norm at most C. Such a unit
-/// therefore adds an error of at most `gamma_(MICROBATCH / MIN_NORM_FRACTION + K) C`
+/// `K` bounds the number of additions that follow a microbatch's sum. By [`float_error`]'s argument, a one-record unit
+/// adds an error of at most `gamma_(GROUP + K) C`, in whatever order its group is summed. In a unit of several records,
+/// terms may cancel, and their norms add up to at most `C / MIN_NORM_FRACTION` (see [`unit_float_error`]). They cancel
+/// within one microbatch, however, and later additions involve only sums of whole units, each of norm at most C. Such a
+/// unit therefore adds an error of at most `gamma_(MICROBATCH / MIN_NORM_FRACTION + K) C`
 /// (`j gamma_k + gamma_l <= gamma_(j k + l)`: Higham, lemma 3.3), or at most half of that for each of its two or more
 /// records. Hence `eta = 2 records gamma_k`, where k is the larger of `GROUP + K` and
 /// `(MICROBATCH / MIN_NORM_FRACTION + K) / 2`.

@@ -100,7 +100,7 @@ fn cached_trainer<'a>(
 }
 
 /// The numeric arrays that follow a call's header. `values` holds the input rows, and `units` the number of rows of
-/// each privacy unit.
+/// each privacy unit (for `Method::Descend`, of each batch).
 struct Arguments {
     parameters: Vec<f32>,
     values: Vec<f32>,
@@ -149,6 +149,8 @@ impl Arguments {
         let f32_response = |values: Vec<f32>| {
             (Answer::Numbers { length: values.len() }, ResponsePayload::Single(values))
         };
+        // Each loss is three numbers: nats, the count of tokens or known outcomes, and the count of correct
+        // predictions.
         let losses_response = |values: Vec<f64>| {
             (Answer::Losses { length: values.len() / 3 }, ResponsePayload::Double(values))
         };

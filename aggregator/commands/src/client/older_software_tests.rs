@@ -109,7 +109,7 @@ async fn defaults_follow_the_oldest_agency_that_has_connected() {
 #[tokio::test]
 async fn evaluations_use_the_whole_budget_only_if_every_agency_accounts_for_them_separately() {
     let mut aggregator = Aggregator::new().await;
-    // A file that sets the clip norm has no calibration rounds, and runs with any software.
+    // A job whose file sets the clip norm has no calibration rounds, so older nodes can run it too.
     let job = job_with_defaults(NETWORK, &format!("{PRIVATE}\nclip_norm = 1.0\n[evaluation]"));
     let noise = |spec: &JobSpec| spec.evaluation.unwrap().noise_multiplier;
     aggregator.store.put_manifest_version("north", 11).await.unwrap();

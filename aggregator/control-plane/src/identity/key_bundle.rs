@@ -42,7 +42,7 @@ impl KeyBundle {
     /// # Errors
     /// If a key is missing, malformed or readable by others.
     pub fn from_dir(dir: &DataDir) -> anyhow::Result<Self> {
-        // This also completes a change of authority that a crash has interrupted.
+        // This also completes a rotation of the certificate authority that a crash has interrupted.
         Authorities::load(dir)?;
         ReleaseKey::load_or_create(&dir.release_key())?;
         let mut bundle = Self { version: VERSION, files: BTreeMap::new() };
@@ -68,7 +68,7 @@ impl KeyBundle {
         let bundle: Self = serde_json::from_str(text).ok().context(INCOMPLETE_MESSAGE)?;
         ensure!(
             bundle.version == VERSION,
-            "the file was exported by another version; export it again"
+            "the file was exported by another version of Tributary; export it again with this version"
         );
         let mut required = FILES.iter().filter(|(.., is_required)| *is_required);
         ensure!(required.all(|(name, ..)| bundle.files.contains_key(*name)), INCOMPLETE_MESSAGE);

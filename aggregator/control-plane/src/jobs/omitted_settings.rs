@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use tributary_job::JobSpec;
 use tributary_job::spec::PLACEHOLDER_RECORDS;
 
-/// An agency, one of its datasets, and how many records it declares for it.
+/// An agency, one of its datasets, and the declared record count of that dataset.
 pub type DeclaredCount = (String, String, u64);
 
 /// Maximum length of a list of agencies in a note. The protocol truncates a whole note to 256 characters.

@@ -48,14 +48,18 @@ pub struct Coordinator {
     members: Vec<Member>,
     stage: Stage,
     epoch: u32,
-    /// The outcome of the newest key epoch, including the nodes that hold its keys. A node's report that it lacks the
-    /// keys makes it ineligible, but claiming to have them never makes it a key holder.
+    /// The outcome of the newest key epoch, including the nodes that hold its keys. A node that reports lacking the
+    /// keys cannot take part in attempts, but a node is never added to the key holders because it claims to have the
+    /// keys.
     epoch_facts: Option<EpochFacts>,
+    /// The number of the next attempt within the current round, counted from 0.
     next_attempt: u16,
     /// The cause of the last failed attempt in this process, which is reported if no attempts remain.
     last_failure: Option<String>,
+    /// The number of attempts begun in all rounds, except those of kind `AttemptKind::Empty`.
     total_attempts: u32,
     attempt_policy: AttemptPolicy,
+    /// The agencies whose vectors are in the sum of the newest round that this process certified.
     survivors_last: Vec<String>,
     /// Head of the job log after the newest certified round, or the job's end.
     checkpoint: Option<Head>,
@@ -82,7 +86,7 @@ enum Stage {
     /// A secure round runs.
     Running(Box<Attempt>),
     /// No attempt runs. The next may begin at `not_before`, and the job fails at `deadline` if too few agencies are
-    /// connected. Both are `u64::MAX` while the job is held, halted or shutting down.
+    /// connected. Both times are `u64::MAX` while the job is held, halted or shutting down.
     Waiting { deadline: u64, not_before: u64 },
     /// The job has ended.
     Ended { end: EndReason, reason: String },

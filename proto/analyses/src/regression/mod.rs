@@ -36,7 +36,8 @@ fn shape_of(design: &Design, context: &Context) -> Shape {
     if context.is_exact { exact::shape(design) } else { private::shape(design) }
 }
 
-/// Returns sums that have the right length, finite values and a positive noise.
+/// Returns copies of the sums, truncated or zero-padded to `length`, with non-finite values replaced by 0 and with
+/// `noise` at least 1e-9.
 fn sanitise(sums: &[PublishedSum], length: usize) -> Vec<PublishedSum> {
     let finite = |value: &f64| if value.is_finite() { *value } else { 0.0 };
     let sanitise = |sum: &PublishedSum| PublishedSum {

@@ -1,5 +1,6 @@
 //! The direction operation, the first round of fairness attribution. It measures how the fairness gap between two
-//! groups depends on the training data.
+//! groups depends on the training data. The direction is `H^-1 g`, where H is the Hessian of the loss and g is the
+//! gradient of the gap, both with respect to the model's last layer.
 
 use super::fairness::store_sum;
 use super::outline::{PlanInputs, PlanResult};

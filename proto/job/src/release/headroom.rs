@@ -1,9 +1,9 @@
 //! Headroom for agencies' counts in the lanes, the modular integer elements of a masked vector.
 //!
-//! All agencies share a lane's range, so each contribution is limited by the plan's clamp. From manifest version 9,
-//! measurements (all operations except training and queries) use a scale coarse enough for all counts to fit. In
-//! earlier versions a large table's counts could be clamped without other parties noticing. The plan and the sum show
-//! whether that may have happened.
+//! The sum over all agencies must fit into a lane, so the plan limits the magnitude of each agency's value. This limit
+//! is the clamp. From manifest version 9, measurements (all operations except training and queries) use a quantisation
+//! scale coarse enough for all counts to fit under the clamp. In earlier versions a large table's counts could be
+//! clamped without other parties noticing. The plan and the sum show whether counts may have been clamped.
 
 use tributary_dp::{Unit, sample_size_bound};
 use tributary_secagg::Lanes;

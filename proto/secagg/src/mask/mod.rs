@@ -1,9 +1,9 @@
 //! Expansion of mask keys into pseudorandom lanes (vector elements), which are added to or subtracted from a vector.
 //!
-//! The stream of a key is AES-256-CTR (NIST SP 800-38A, 6.5) from an all-zero
-//! 128-bit big-endian counter block: every key is used for exactly one stream.
-//! Lane `i` is the little-endian number in bytes `BYTES * i ..` of the stream, so
-//! that narrow lanes use less of it.
+//! The stream of a key is AES-256-CTR (NIST SP 800-38A, 6.5) from an all-zero 128-bit big-endian counter block. The
+//! fixed start is safe because every key is used for exactly one stream. Lane `i` is the little-endian number in bytes
+//! `BYTES * i..BYTES * (i + 1)` of the stream, where `BYTES` is the size of a lane (2 or 4), so 16-bit lanes use half
+//! as much of the stream as 32-bit lanes.
 //!
 //! ```text
 //! tile      applies many masks in one pass, in cache-sized tiles and on several threads
@@ -59,7 +59,7 @@ impl Sign {
     }
 }
 
-/// Adds (or subtracts) the mask stream of `key` to `lanes`, from its first lane on.
+/// Adds (or subtracts) the mask stream of `key` to `lanes`, starting at lane 0 of the stream.
 pub fn apply<L: Lane>(key: &MaskKey, sign: Sign, lanes: &mut [L]) {
     apply_from(key, sign, 0, lanes);
 }

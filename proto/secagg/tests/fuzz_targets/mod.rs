@@ -391,8 +391,8 @@ fn check_server_outputs(
                         survivors.iter().map(|node| fixture.vectors[usize::from(node.0)][lane]);
                     lanes.fold(0u32, u32::wrapping_add)
                 };
-                // The sum is checked only for honest nodes, because a node that re-signs its altered messages may send
-                // any vector.
+                // The sum is checked only if all nodes are honest, because a node that re-signs its altered messages
+                // may send any vector.
                 assert!(!honest || (0..sum.len()).all(|lane| sum[lane] == expected(lane)));
                 let more = machine.provide_state(hash("state", &[]));
                 check_server_outputs(fixture, machine, more, honest);

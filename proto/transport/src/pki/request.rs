@@ -1,5 +1,4 @@
-//! A node's certificate request: a fresh key that never leaves the agency, and the proof of
-//! possessing it.
+//! A node's certificate request: a fresh private key that never leaves the agency, and the proof of possessing it.
 
 use std::fmt;
 

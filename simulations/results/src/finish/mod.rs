@@ -68,7 +68,7 @@ pub struct FinishTask<'a> {
     /// for a run of real processes.
     pub round_millis: Option<Vec<f64>>,
     /// Whether to train the pooled and single-agency baselines without privacy. With many records this takes longer
-    /// than the federation.
+    /// than the federated training.
     pub with_baselines: bool,
     /// Whether to also train boosted trees in a separate simulated federation, for comparison.
     pub with_trees: bool,

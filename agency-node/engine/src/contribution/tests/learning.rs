@@ -23,8 +23,8 @@ const SURVIVAL_LABEL: &str =
     "column = \"event\", positive = \"1\", negative = \"0\", duration = \"days\"";
 const INTERVALS: &str = "intervals = [1, 2, 3, 4, 5]";
 
-/// The table has one column for each type of label. The label `xor` depends on the interaction of `a` and `b`; the
-/// others depend on `a`, `b` and `ward`.
+/// The columns are the person (`who`), the features (`a` to `ward`), and labels of every type. The label `xor` depends
+/// on the interaction of `a` and `b`; the other labels depend on `a`, `b` and `ward`.
 const HEADER: &str = "who,a,b,c,ward,rare,grade,cost,visits,event,days,xor\n";
 
 fn rows(count: usize, seed: u8) -> String {

@@ -42,6 +42,7 @@ pub struct ActiveJob {
     pub(super) initial_state: InitialState,
     pub(super) certificate: Option<ResultQc>,
     pub(super) running: Option<RunningAttempt>,
+    /// A model state that is arriving in chunks.
     pub(super) transfer: Option<Transfer>,
     pub(super) input: JobInput,
     pub(super) noise_pool: NoisePool,
@@ -51,6 +52,7 @@ pub struct ActiveJob {
     pub(super) cost: Option<JobCost>,
     /// Version of the dataset that was read.
     pub(super) dataset_version: String,
+    /// Identifies the table that defines the holdout split, so that a change of that table is detected.
     pub(super) held_out: HoldoutPin,
     /// The agency's signed statement of its dataset and approval, as last sent to the aggregator.
     pub(super) source: Option<SignedStatement>,
@@ -139,8 +141,8 @@ impl ActiveJob {
             match stored_bytes.map(|bytes| ClientState::decode(bytes, client_state.value().len())) {
                 Some(Some(decoded)) => *client_state = decoded,
                 // The model state and client state are stored together, so the client state may be absent only if no
-                // model state is stored. In any other case the client state was lost, and a fresh one would bias every
-                // later round.
+                // model state is stored. Otherwise a missing or undecodable client state has been lost, and a fresh one
+                // would bias every later round.
                 None if stored.state.is_none() => {}
                 _ => return Err(RestoreError::ClientState),
             }
@@ -176,7 +178,8 @@ impl ActiveJob {
         Ok(())
     }
 
-    /// Updates the client state according to the latest certificate, and returns its bytes to be stored with the state.
+    /// Updates the client state according to the latest certificate, and returns the encoded client state, to be stored
+    /// with the model state.
     pub(super) fn settle_client_state(&mut self) -> Option<Secret> {
         let client_state = self.client_state.as_mut()?;
         if let Some(certificate) = &self.certificate {

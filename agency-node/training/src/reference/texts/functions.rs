@@ -1,7 +1,8 @@
 //! Vectorised GELU, softmax and layer normalisation, with their derivatives.
 //!
 //! The kernels are compiled for several instruction sets, one of which is chosen at run time. Each row's result is
-//! bitwise independent of other rows. Matrices are stored in panels of `LANES` columns, the last of which is padded.
+//! bitwise independent of other rows. Matrices are stored in panels of `LANES` columns each. The last panel is padded
+//! to that width.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};
@@ -220,7 +221,7 @@ fn multiply_rows<S: Simd>(simd: S, values: &mut Panels<f32>, by: &Panels<f32>) {
     }
 }
 
-/// Layer normalisation over the columns: zero mean and unit variance, then scale and shift.
+/// Layer normalisation of each row: zero mean and unit variance, then scale and shift.
 pub(super) struct Norm {
     /// The scale, shift and column mask, one row each. The mask is 1 in every column and 0 in the padding.
     weight: Panels<f32>,

@@ -1,13 +1,13 @@
-//! Loads a job's source statements, in which each agency signs the dataset version and approval that it used, and the
-//! withdrawals of its datasets.
+//! Loads a job's source statements, in which each agency signs the dataset version and approval that it used, and loads
+//! the withdrawals of the job's datasets.
 
 use tributary_job::Job;
 use tributary_job::catalogue::card_digest;
 use tributary_job::source::{SignedSource, SignedWithdrawal, SourceStatement};
 use tributary_store::{Store, StoreError, StoredSource, StoredWithdrawal};
 
-/// Loads a job's source statements in order, adding any dataset card that arrived after its agency had accepted the
-/// job.
+/// Loads a job's source statements in the order in which they were stored, adding any dataset card that arrived after
+/// its agency had accepted the job.
 ///
 /// # Errors
 /// From the store.

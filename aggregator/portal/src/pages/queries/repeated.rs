@@ -1,5 +1,5 @@
-//! The `/answers/JOB/again` page, which repeats a query at the full cost, without any agencies that prevented its
-//! answer.
+//! The `/answers/JOB/again` page, which repeats a query at the full privacy cost. Agencies that prevented the earlier
+//! query from being answered are left out.
 
 use axum::extract::Path;
 use axum::response::Redirect;

@@ -1,6 +1,7 @@
 //! Withholds a study (data access request) from any agency whose dataset a project hides from the study's requester.
 //!
-//! This is needed for studies that were requested before the project existed, which were not checked against it.
+//! This is needed for studies that were requested before the project existed, because those requests were not checked
+//! against the project.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use tributary_store::{Store, StoreError};
 use super::KnownStudy;
 
 /// Interval in seconds at which project members are reloaded. New and closed projects take effect immediately, because
-/// their charters are stored as studies.
+/// a project's charter is stored as a study, and any new or ended study triggers a reload.
 const REFRESH_SECONDS: u64 = 10;
 
 /// The datasets that projects hide from the requesters of open studies.
@@ -45,7 +46,7 @@ impl HiddenFromRequesters {
     }
 
     /// Returns whether a study must be withheld from an agency. An agency that already has the study still receives it,
-    /// so that it can withdraw its approval.
+    /// so that the agency can withdraw its approval.
     pub(super) fn withholds(&self, known_study: &KnownStudy, agency: &str) -> bool {
         let hidden = self
             .by_requester

@@ -1,4 +1,5 @@
-//! Tests that counts fit from version 9, and that clamping under earlier versions is reported.
+//! Tests that counts are never clamped from manifest version 9 on, and that clamping under earlier versions is
+//! reported.
 
 use proptest::prelude::*;
 
@@ -92,8 +93,8 @@ fn modes_silo_and_none_always_have_headroom() {
     }
 }
 
-/// Counts that determine a model must not be clamped. A job that continues another inherits its feature means, so it
-/// has no statistics round to clamp.
+/// Counts that determine a model must not be clamped. A job that continues another inherits the earlier job's feature
+/// means, and so has no statistics round to clamp.
 #[test]
 fn headroom_is_required_if_clamping_would_corrupt_model_or_verdict() {
     let needs = |text: &str, records, is_continuation| {

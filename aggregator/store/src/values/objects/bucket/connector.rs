@@ -32,10 +32,11 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    /// Creates a connector. `authorities` is a PEM file of authorities to trust in addition to the system's.
+    /// Creates a connector. `authorities` is a PEM file of certificate authorities to trust in addition to the
+    /// system's.
     pub(super) fn new(endpoint: &str, authorities: Option<&Path>) -> Result<Self, String> {
         const FORMAT_ERROR: &str =
-            "the endpoint must be an address like https://HOST:PORT; http:// only on this machine";
+            "the endpoint must be an address like https://HOST:PORT; http:// is allowed only for a loopback host";
         let endpoint = Url::parse(endpoint).map_err(|_| FORMAT_ERROR)?;
         let is_loopback = endpoint.host_str().is_some_and(is_loopback_host);
         let is_origin_only =
@@ -60,7 +61,7 @@ impl Connector {
     ) -> Result<(StatusCode, Zeroizing<String>), ureq::Error> {
         let request = self.agent.post(self.endpoint.as_str());
         // Limit the whole request to the short connection timeout, because requests to the bucket wait for the
-        // credentials that it fetches.
+        // credentials that this request fetches.
         let request = request.config().timeout_global(Some(CONNECT_TIMEOUT)).build();
         let (head, body) = request.send_form(form.iter().copied())?.into_parts();
         Ok((
