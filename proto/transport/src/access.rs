@@ -52,7 +52,7 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
     ("/tributary.v1.Control/IssueToken", &[Person(Operator)]),
     ("/tributary.v1.Control/Revoke", &[Person(Operator)]),
     ("/tributary.v1.Control/FetchModel", &[Person(Operator), Person(Researcher)]),
-    // The service gives researchers only the evidence of queries, because they need it to compute a query's answer.
+    // Researchers need a query's evidence to compute its answer. The service refuses them the evidence of other jobs.
     (
         "/tributary.v1.Control/FetchEvidence",
         &[Person(Operator), Person(Researcher), Person(Auditor)],

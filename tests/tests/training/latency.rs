@@ -13,8 +13,8 @@ const AGENCIES: [&str; 10] = ["a0", "a1", "a2", "a3", "a4", "a5", "a6", "a7", "a
 /// Duration of the measurement, during which the status is not polled.
 const MEASUREMENT_TIME: Duration = Duration::from_secs(5);
 
-/// Returns the round time in milliseconds: the wall-clock mean, and the median from the job log, which excludes the
-/// aggregator's writes.
+/// Returns the round time in milliseconds: the wall-clock mean, and the median from the job log, which times a round
+/// from its start to its certificate and so excludes the aggregator's database writes.
 fn measure(round_trip: Option<Duration>) -> (f64, u64) {
     let mut federation = Federation::enrolled(&AGENCIES);
     let (url, to) = (federation.aggregator.url(), federation.aggregator.address());

@@ -93,7 +93,7 @@ impl Federation {
         self.objects.as_ref().map_or("database", ObjectStore::kind)
     }
 
-    /// Starts an object store outage of the given length. Returns false if there is no store or an outage is in
+    /// Starts an object store outage of the given length. Returns false if there is no store or an outage is already in
     /// progress.
     pub fn begin_outage(&mut self, outage: Outage, length: Duration) -> Result<bool> {
         let Some(objects) = self.objects.as_ref().filter(|_| self.outage_ends.is_none()) else {

@@ -71,7 +71,8 @@ impl BudgetLedger {
         })
     }
 
-    /// Returns the yearly epsilon including a new job, or `None` if the job is already open or closed.
+    /// Returns the yearly epsilon including a new job, or `None` if the account already has a reservation for the job,
+    /// whether open or closed.
     pub fn yearly_epsilon_with_job(
         &self,
         dataset: &str,
@@ -130,7 +131,8 @@ impl BudgetAccount {
         self.budget_fraction(cost, &self.committed())
     }
 
-    /// Returns the fraction of the total limit that a job uses, under an accounting method that is not exhausted.
+    /// Returns the fraction of the total limit that a job uses, under Renyi or Gaussian accounting, whichever gives the
+    /// smaller fraction. Gaussian accounting is ignored once the account has exceeded its Gaussian limit.
     pub fn fraction_of_limit(&self, cost: &JobCost) -> f64 {
         self.budget_fraction(cost, &self.baseline_spending())
     }

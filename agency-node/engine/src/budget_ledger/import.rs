@@ -35,8 +35,8 @@ impl BudgetLedger {
             return Ok(Vec::new());
         }
         // The jobs that the other ledger has charged since the counted prefix. If such a job was open when the ledgers
-        // diverged, each ledger may have charged it in full. If it was open when an earlier part was absorbed, its
-        // whole reservation was counted then.
+        // diverged, each ledger may have charged the job's whole reservation. If the job was open when an earlier part
+        // of the other ledger was absorbed, its whole reservation was counted then.
         let uncounted_entries = other_entries.get(counted_entries..).unwrap_or_default().iter();
         let newly_charged_jobs: BTreeSet<String> = uncounted_entries
             .filter_map(|entry| match BudgetEntry::from_body(&entry.body) {
@@ -75,8 +75,8 @@ impl BudgetLedger {
                     .is_none_or(|prefix_account| !prefix_account.unprotected.contains(*job))
             };
             let unprotected: Vec<_> = account.unprotected.iter().filter(is_new).cloned().collect();
-            // If the other account was written off since the counted prefix, its lost entries may hold any charges, so
-            // it counts as having new spending.
+            // If the other account was written off (treated as fully spent) since the counted prefix, its lost entries
+            // may hold any charges, so the account counts as having new spending.
             let newly_written_off = account.written_off
                 && !prefix_account.is_some_and(|prefix_account| prefix_account.written_off);
             let has_new_spending = additional != Spent::default() || newly_written_off;

@@ -1,9 +1,9 @@
 //! The desk: the data steward's web interface, which runs beside the daemon.
 //!
-//! It runs either locally, opened by a one-time link and approving with a key file, or as a service (`service/`) with
-//! the agency's sign-in and passkeys. `gate.rs` authenticates HTTP requests. `pages/` has one file per page, which
-//! calls the same functions as the `agency-node` commands. Only those shared functions decide whether an approval or a
-//! dataset card is valid.
+//! A local desk is opened with a one-time link, and signs approvals with the steward's key file. A desk that runs as a
+//! service (`service/`) uses the agency's single sign-on and passkeys instead. `gate.rs` authenticates HTTP requests.
+//! `pages/` has one file per page, which calls the same functions as the `agency-node` commands. Only those shared
+//! functions decide whether an approval or a dataset card is valid.
 
 pub(crate) mod audit_verifier;
 mod gate;

@@ -25,8 +25,8 @@ pub(super) fn make_inputs(rows: Rows<'_>, labels: &[f32], outputs: usize) -> Inp
     Inputs::new(bad).with_floats(values, rows.width()).with_labels(classes)
 }
 
-/// Returns a few distinct images for the independence probe, which checks that a row's gradient does not depend on
-/// other rows.
+/// Returns a few distinct images for the independence probe, which checks that one image's gradient does not depend on
+/// the other images of its batch.
 pub(super) fn probe_inputs(width: usize, outputs: usize) -> Inputs {
     const ROWS: usize = 7;
     let values = (0..ROWS * width).map(|i| (quasi_random(i) * 2.0 - 1.0) as f32).collect();

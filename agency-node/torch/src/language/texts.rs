@@ -44,7 +44,8 @@ fn classes(labels: &[f32], outputs: usize, bad: &mut [bool]) -> Vec<i64> {
     classes.collect()
 }
 
-/// Splits each row into two texts, `[rows, context / 2]` each. Each token `t` of the second text is stored as `-2 - t`.
+/// Splits each row into two texts, `[rows, context / 2]` each. In the input `rows`, each token `t` of the second text
+/// is stored as `-2 - t`.
 pub(super) fn make_pair_inputs(
     rows: Rows<'_>,
     labels: Option<&[f32]>,
@@ -79,8 +80,8 @@ pub(super) fn make_pair_inputs(
     }
 }
 
-/// Returns a few distinct texts of different lengths for the independence probe, which checks that a row's gradient
-/// does not depend on other rows.
+/// Returns a few distinct texts of different lengths for the independence probe, which checks that one text's gradient
+/// does not depend on the other texts of its batch.
 pub(super) fn probe_inputs(
     context: usize,
     vocabulary_size: usize,

@@ -112,7 +112,7 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
     let old_location: Vec<_> =
         [source_name.clone()].into_iter().chain(source.objects_location()).collect();
     println!(
-        "the old state is marked as moved; archive it afterwards: {}",
+        "the old state is marked as moved; archive it after running `aggregator init`: {}",
         old_location.join(" and ")
     );
     let target = dir.store_with(&settings).await?;
@@ -211,7 +211,7 @@ pub(super) fn describe_lost_objects(lost: &[LostObject]) -> impl Iterator<Item =
 fn require_stopped(dir: &DataDir) -> anyhow::Result<()> {
     ensure!(
         running::find_service(dir)?.is_none(),
-        "the state is in service: stop `aggregator serve` first. Nothing was changed"
+        "the aggregator is still in service: stop `aggregator serve` first. Nothing was changed"
     );
     Ok(())
 }

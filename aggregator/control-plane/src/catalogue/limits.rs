@@ -86,7 +86,7 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     let (colluders, percent) = (limits.min_colluders, limits.min_corrupt_fraction * 100.0);
     lines.push((
         "colluders",
-        format!("at least {colluders}, and {percent:.0} % of the agencies, must be tolerated"),
+        format!("a job must tolerate at least {colluders} and at least {percent:.0} % of its agencies"),
     ));
     if let Some(Budget { epsilon, delta, .. }) = limits.budget {
         let epsilon_per_year = limits.max_epsilon_per_year;
@@ -123,7 +123,7 @@ pub fn describe_remaining_budget(limits: &Limits) -> Option<String> {
     }
     if remaining_budget.unreserved_share < remaining_budget.share {
         let reserved = (remaining_budget.share - remaining_budget.unreserved_share) * 100.0;
-        text += &format!("; running jobs have reserved {reserved:.1} %");
+        text += &format!("; running jobs have reserved {reserved:.1} % of the whole budget");
     }
     Some(text)
 }

@@ -38,8 +38,9 @@ impl MembershipChange<'_> {
     }
 }
 
-/// Ends the work of the members that `leaving` removes or, if `leaving` is `None`, all work and the charters. The jobs'
-/// reason is "cancelled by `who`".
+/// Ends jobs and studies of the project `name`: those of the members that `leaving` removes or, if `leaving` is `None`,
+/// all of them, including the charters (the studies that agencies approve to join the project). The jobs' reason is
+/// "cancelled by `who`", where `who` names the cause, such as "the end of project X".
 pub(super) async fn end_work(
     store: &Store,
     name: &str,

@@ -34,8 +34,9 @@ impl Store {
         })
     }
 
-    /// Consumes a token and enrols its member: an agency with a signing key, or a user without one. Exactly one caller
-    /// succeeds. Enrolling again with a new token replaces the keys and permanently revokes all earlier certificates.
+    /// Consumes a token and enrols its member: an agency with a signing key, or a user without one. If several callers
+    /// present the same token, exactly one succeeds. Enrolling again with a new token replaces the keys and permanently
+    /// revokes all earlier certificates.
     pub async fn enrol(
         &self,
         secret_hash: &[u8; 32],
@@ -137,7 +138,7 @@ impl Store {
 
     /// Revokes a member with all certificates and unused tokens. Returns `None` if neither the member nor such a token
     /// exists. A user's submissions lose their owner: see [`crate::access::revoked_members`]. Unfinished jobs end only
-    /// if `end_jobs` gives a reason, as its text and its code.
+    /// if `end_jobs` is `Some((reason_text, reason_code))`.
     pub async fn revoke(
         &self,
         member: &str,
@@ -196,7 +197,7 @@ impl Store {
     }
 }
 
-/// Permanently invalidates a member's certificates and sign-in links, even if the member is readmitted.
+/// Invalidates a member's certificates and sign-in links. They stay invalid even if the member enrols again.
 async fn end_credentials(tx: &mut Transaction, member: &str, now: i64) -> Result<(), StoreError> {
     let revoke = "UPDATE certificate SET revoked_at = $1 WHERE member = $2 AND revoked_at IS NULL";
     query(revoke).bind(now).bind(member).execute(&mut *tx).await?;

@@ -14,7 +14,8 @@ use super::delivery::{Failure, FailureKind};
 /// corrected settings resolve them.
 const AUTHENTICATION_CODES: [u16; 4] = [530, 534, 535, 538];
 
-/// "Too many recipients", which older servers send in place of 452 (RFC 5321, section 4.5.3.1.10).
+/// The enhanced status code for "too many recipients". It counts as temporary, because older servers send it with a
+/// permanent reply code in place of the temporary 452 (RFC 5321, section 4.5.3.1.10).
 const TOO_MANY_RECIPIENTS: &str = "5.5.3";
 
 /// The enhanced status codes for a message that is too large (RFC 3463, sections 3.3 and 3.4).

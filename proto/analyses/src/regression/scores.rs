@@ -14,7 +14,7 @@ use crate::{Contribution, RoundProgram, Unit};
 
 /// The index, in a round's vector, of the sum of squared residuals.
 pub(super) const DISPERSION: usize = 0;
-/// The index of the negative log-likelihood. Only exact rounds send it.
+/// The index of the negative log-likelihood. Only rounds without noise send it.
 pub(super) const LOSS: usize = 1;
 /// The index of the number of units whose contribution would overflow the sum. Only rounds without noise send it.
 pub(super) const OVERFLOW: usize = 2;
@@ -74,8 +74,8 @@ pub(super) struct Point {
     pub whitening: Matrix,
     /// The reciprocal of the mean weight.
     pub weight_factor: f64,
-    /// A constant in the linear predictor that initialises models without an intercept. The round's Newton step
-    /// replaces it.
+    /// A constant in the linear predictor that initialises models without an intercept. The first Newton step fits the
+    /// coefficients to take over its role, and later rounds use an offset of 0.
     pub offset: f64,
 }
 
@@ -154,8 +154,9 @@ impl Scorer {
             self.whitening.apply(terms, whitened);
             let (residual, variance) = if let Some(baseline) = &self.baseline {
                 // Cox model: over the intervals in which a record is at risk, `W u` varies only in its last entries.
-                // The record's information is that of their mean, weighted by the expected events, plus their spread
-                // around this mean. The predictor is capped to prevent overflow.
+                // The record's information is `Σ e_k (m m' + (z_k - m)(z_k - m)')`, where `z_k` is `W u` in interval
+                // `k`, `e_k` is the weighted number of events expected there, and `m = Σ e_k z_k / Σ e_k`. The
+                // predictor is capped to prevent overflow.
                 let (last, last_exposure) = baseline.locate(observation);
                 let expected = |k: usize| {
                     self.hazards[k] * if k == last { last_exposure } else { baseline.widths[k] }

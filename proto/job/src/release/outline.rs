@@ -28,7 +28,7 @@ pub(crate) struct PlanInputs<'a> {
     pub(crate) schedule: Schedule,
     /// Maximum number of attempts per round.
     pub(crate) max_attempts: u16,
-    /// Whether spare attempts of training are charged on top of its rounds.
+    /// Whether training's privacy cost covers `secure_aggregation.spare_attempts` in addition to `training.rounds`.
     pub(crate) reserves_spare_attempts: bool,
     /// The largest declared record count.
     pub(crate) max_records: u64,
@@ -40,7 +40,7 @@ pub(crate) struct PlanInputs<'a> {
     pub(crate) forest_grower: Option<&'a ForestGrower>,
     /// The split into shared and personalised tensors; absent if all are shared.
     pub(crate) personal: Option<&'a Personal>,
-    /// The constant that a sum of training is divided by.
+    /// The constant by which the aggregated sum of each training round is divided.
     pub(crate) batch: f64,
     /// Mean number of records that an agency samples in a training round.
     pub(crate) sampled_records: f64,
@@ -68,8 +68,9 @@ impl PlanInputs<'_> {
         clip_norm: f64,
         noise_multiplier: f64,
     ) -> ReleaseParameters {
-        // The clamp and the integer width are sized for this many privacy units. Measurements sample no more than
-        // that, and gradients rarely accumulate in one coordinate.
+        // The limit to which each coordinate is clamped and the integer width are sized for `units` privacy units per
+        // node. This suffices for larger tables too: measurements sample only about that many units, and the units'
+        // gradients rarely all add up in one coordinate.
         let units = if self.is_large() { MAX_MEASURED_RECORDS } else { self.max_records };
         ReleaseParameters {
             clip_norm,
@@ -245,7 +246,7 @@ impl PlanInputs<'_> {
     }
 }
 
-/// Whether this can be a job's main operation. All others are measurements.
+/// Whether `kind` can be a job's main operation. All other operations are called measurements.
 fn is_main(kind: Operation) -> bool {
     kind.is_training() || kind.is_query()
 }

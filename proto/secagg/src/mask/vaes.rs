@@ -21,7 +21,8 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         // Reload the round keys for each batch. Otherwise the compiler would keep copies on the stack, which are never
         // wiped.
         let [whitening, rounds @ .., last] = &black_box(keys).0;
-        // The counter is big-endian, so its last byte is the word's highest, which `<< 56` addresses below.
+        // The counter is big-endian, so its least significant byte is the top byte of the 64-bit word. `<< 56` below
+        // puts each block's index within the batch into that byte.
         let counter = batch_index.wrapping_mul(16).swap_bytes().cast_signed();
         let base = _mm256_set_epi64x(counter, 0, counter, 0);
         let base = _mm256_xor_si256(base, broadcast_key(whitening));

@@ -33,9 +33,9 @@ impl NodeConfig {
         Ok(Self { roster, me, identity, threads: NonZeroUsize::MIN, min_survivors })
     }
 
-    /// The configuration for an attempt in which this node accepts no set of fewer than `survivors` nodes, and never
-    /// fewer than `u_min`. The attempt's parameter hash must cover the number, so that all nodes in one context enforce
-    /// the same one.
+    /// The configuration for an attempt in which this node accepts only survivor sets of at least
+    /// `max(survivors, u_min)` nodes. The attempt's parameter hash must cover `survivors`, so that all nodes in the
+    /// attempt enforce the same minimum.
     #[must_use]
     pub fn with_min_survivors(self, survivors: u16) -> Self {
         Self { min_survivors: survivors.max(self.roster.thresholds.u_min), ..self }

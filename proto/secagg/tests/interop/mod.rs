@@ -257,8 +257,8 @@ fn run_with_bad_dealers(
     Some((evicted, summed_nodes, cluster.end()))
 }
 
-/// The Python node receives corrupted shares or a wrong share index. It complains, and the aggregator evicts both it
-/// and the dealer.
+/// The Python node receives corrupted shares or a wrong share index. It complains, and the aggregator evicts both the
+/// Python node and the dealer (the node that sent the shares).
 #[test]
 fn aggregator_acts_on_the_python_nodes_complaint() {
     let changes: [fn(&mut ShareParcel); 2] =

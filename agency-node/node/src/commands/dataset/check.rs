@@ -200,7 +200,7 @@ fn removed_mapping_warning(name: &str, before: &Source) -> Option<String> {
     (!mapping.trim().is_empty()).then(|| {
         format!(
             "without --mapping the table is read as it is, and the mapping that {name} had is gone. To restore it, \
-             save the lines below in a file and store that: `agency-node dataset map {name} --mapping FILE`\n\
+             save the lines below as FILE and run `agency-node dataset map {name} --mapping FILE`\n\
              {mapping}"
         )
     })

@@ -24,9 +24,9 @@ pub struct Evaluation {
     /// predicts whether the event occurs by the end of the last interval, and only records with a known outcome count.
     /// `None` for regression.
     pub accuracy: Option<f64>,
-    /// Mean loss: cross-entropy in nats per record or token, negative log-likelihood for survival (with time in
-    /// intervals), squared error for a continuous target, or Poisson deviance for counts. The last two are computed on
-    /// the label's original scale.
+    /// Mean loss: cross-entropy in nats per record or token, negative log-likelihood for survival (each time interval
+    /// counts as one unit of time), squared error for a continuous target, or Poisson deviance for counts. The last two
+    /// are computed on the label's original scale.
     pub log_loss: Option<f64>,
     /// Regression errors, for numeric and count targets.
     pub errors: Option<RegressionErrors>,

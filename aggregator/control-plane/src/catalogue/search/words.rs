@@ -33,7 +33,7 @@ pub fn index_terms(text: &str) -> Vec<String> {
     terms
 }
 
-/// Whether an index term starts with the search term or equals its singular.
+/// Whether an index term starts with the search term or equals the search term's singular.
 pub fn matches_term(term: &str, search_term: &str) -> bool {
     term.starts_with(search_term)
         || singular(search_term).is_some_and(|singular_form| term == singular_form)

@@ -56,7 +56,7 @@ struct Iteration {
     point: Point,
     risk_sets: Vec<RiskSet>,
     accepted: Option<AcceptedStep>,
-    /// The share of the accepted step that leads to `point`.
+    /// The multiplier in `point = accepted.point + step_length * accepted.step`.
     step_length: f64,
     steps: usize,
     /// Consecutive steps that have not become shorter although the likelihood has stopped growing.
@@ -134,8 +134,8 @@ fn replay(design: &Design, sums: &[PublishedSum]) -> Stage {
 }
 
 impl Iteration {
-    /// Starts Newton's method at the model without terms. In `scaling`, the outcome, duration and weight follow the
-    /// terms.
+    /// Starts Newton's method at the model without terms. With `n` terms, `scaling.moments` has the outcome at index
+    /// `n`, the duration at `n + 1` and the weight at `n + 2`.
     fn start(design: &Design, mut scaling: Scaling) -> Self {
         let count = design.terms.len();
         let (mean, spread) = scaling.moments(count);

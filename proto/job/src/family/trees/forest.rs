@@ -1,18 +1,18 @@
 //! A forest stored as one flat parameter vector: the trees so far, the next round's candidates and per-feature
 //! statistics.
 //!
-//! The tensors, in order:
+//! The tensors, in order (a tensor with training methods in parentheses exists only for those methods):
 //!
 //! - `grown`: the number of trees so far.
 //! - `start`: the intercept of each output.
 //! - `spread`: the mean second derivative of the loss at the intercept.
-//! - `found`: per-feature statistics.
-//! - `baseline`: for time to event, the cumulative hazard of each interval.
+//! - `found`: for each column, how often it was evaluated for a split, and its total gain.
+//! - `baseline`: for time to event, the baseline hazard integrated over each interval (not a running total).
 //! - `cuts`: each column's quantiles, from which splits are drawn.
 //! - `ranks`: each category value's rank by outcome.
 //! - `marginals` (centred and greedy): the fraction of records in each bin of each column.
 //! - `trends` (centred): each column's number of threshold splits so far, and their total gradient sum per output.
-//! - `tuning` (centred): the gradient scale and the weight of two-level interactions.
+//! - `tuning` (centred): the gradient scale and the weight of interactions between the splits of two tree levels.
 //! - `queries` (greedy): the columns and quantile offsets that each pipeline stage examines next.
 //! - `candidates`: the splits of the trees that the next round sums over.
 //! - `trees`: one row per tree, with its splits and then its leaf values.
@@ -29,15 +29,17 @@ use super::method::Method;
 /// Number of quantile cuts per column.
 pub const CUTS: usize = 127;
 
-/// Values per stored split: the column, the cut and the side of missing values. The cut is a bin edge, the first rank
-/// that goes right or, if negative, the seed of a random subset.
+/// Values per stored split: the column, the cut and the side of missing values. For a numeric column, the cut is the
+/// index of the last bin that goes left. For a categorical column, it is the lowest rank that goes right or, if
+/// negative, the negated seed of a random subset of the categories.
 pub(super) const SPLIT_LEN: usize = 3;
 
 /// Marks a one-versus-rest split of greedy trees, in which only the value whose rank equals the cut goes right. It is
 /// stored instead of the side of missing values.
 pub(super) const ONE_VERSUS_REST: f32 = 2.0;
 
-/// Values per histogram query of greedy trees: the column, and the offset of its quantiles.
+/// Values per histogram query of greedy trees: the column, and the offset in `0..CUTS` at which the evenly spaced
+/// quantiles that delimit the histogram's buckets start.
 pub(super) const QUERY_LEN: usize = 2;
 
 /// Length of the `tuning` tensor.
@@ -46,7 +48,7 @@ const TUNING_LEN: usize = 2;
 /// Per-feature statistics: times evaluated, and total gain.
 pub(super) const FEATURE_STATS_LEN: usize = 2;
 
-/// Momentum of noisy steps.
+/// Momentum of gradient steps. Newton steps (`SumKind::is_newton`) use no momentum.
 pub(super) const MOMENTUM: f32 = 0.8;
 
 /// The dimensions of a forest.
@@ -295,7 +297,8 @@ impl<'a> Forest<'a> {
         &self.parameters[self.shape.intercepts()]
     }
 
-    /// Returns the cumulative hazard per interval for a score of 0; empty unless the model predicts time to event.
+    /// Returns the hazard integrated over each interval (not a running total) for a model output of 0; empty unless the
+    /// model predicts time to event.
     #[must_use]
     pub fn baseline(&self) -> &'a [f32] {
         &self.parameters[self.shape.baseline()]
@@ -320,7 +323,7 @@ impl<'a> Forest<'a> {
     }
 
     /// Returns a tree's weight. Momentum repeats a step in later rounds, so the weight is `(1 - m^a) / (1 - m)` for
-    /// momentum m and an age of a rounds, including the tree's own.
+    /// momentum `m`, where `a` counts the round that added the tree and all rounds since.
     #[must_use]
     pub fn weight(&self, number: usize) -> f32 {
         let rounds = self.rounds().saturating_sub(number / self.shape.trees_per_round.max(1));
@@ -381,7 +384,8 @@ impl<'a> Forest<'a> {
         self.tuning(0)
     }
 
-    /// For centred trees, returns the weight of a two-level contrast relative to a single-level one.
+    /// For centred trees, returns the weight of a contrast between leaves that involves the splits of two tree levels,
+    /// relative to a contrast that involves one split.
     pub(super) fn pair_weight(&self) -> f64 {
         self.tuning(1)
     }

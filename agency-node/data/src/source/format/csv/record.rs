@@ -63,7 +63,7 @@ impl Record {
         self.cells.push((self.start, self.text.len()));
     }
 
-    /// Adds the cells of a line without quotation marks.
+    /// Adds the cells of a line that contains no quotation marks.
     pub(super) fn add_plain(&mut self, line: &[u8], delimiter: u8) {
         let (offset, mut start) = (self.text.len(), self.text.len());
         self.text.extend_from_slice(line);

@@ -55,7 +55,7 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, 
         let is_password_error =
             e.as_database_error().is_some_and(|e| e.code().as_deref() == Some("28P01"));
         let hint = if has_no_password && is_password_error {
-            ". The file names no password: set password_file or password_env"
+            ". The connection's configuration file names no password: set password_file or password_env"
         } else {
             ""
         };
