@@ -42,7 +42,7 @@ pub struct Progress {
     pub attempt: u16,
     /// Agencies that the current step is waiting for.
     pub waiting_for: Vec<String>,
-    /// Agencies without a session.
+    /// Agencies whose nodes are not connected.
     pub missing: Vec<String>,
     /// Agencies that have the offer and have not answered.
     #[serde(default)]

@@ -80,7 +80,7 @@ pub struct JobLog {
     pub rounds: Vec<CertifiedRound>,
     /// Aborted attempts.
     pub aborts: Vec<AbortEntry>,
-    /// Reports and faults of agencies.
+    /// Problems that agencies reported, and their departures and protocol faults.
     pub incidents: Vec<AgencyEntry>,
     /// Accusations that come with evidence.
     pub accusations: Vec<Accusation>,

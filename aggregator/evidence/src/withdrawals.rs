@@ -1,6 +1,7 @@
 //! The withdrawals of datasets that a job has used, one signed agency statement per line.
 //!
-//! The evidence cannot reveal an omitted withdrawal, but the agency has the same statement in its audit log.
+//! A verifier cannot tell from the evidence whether the aggregator omitted a withdrawal, but the agency also keeps its
+//! signed statement in its own audit log.
 
 use tributary_job::Job;
 use tributary_job::source::SignedWithdrawal;

@@ -45,7 +45,7 @@ pub struct OfferedDataset {
 
 impl Store {
     /// Replaces an agency's offered datasets. A card is deleted with its dataset, or when the advertised hash changes.
-    /// Returns the datasets whose advertised card is missing.
+    /// Returns the datasets that advertise a card hash but whose card is not stored yet.
     pub async fn put_offers(
         &self,
         agency: &str,
@@ -122,7 +122,8 @@ impl Store {
         Ok(select.fetch_all(&self.pool).await?.into_iter().collect())
     }
 
-    /// Stores a card if the node advertised this hash and the card is missing. Returns whether it was stored.
+    /// Stores a card if the node advertised this hash and no card is stored for the dataset yet. Returns whether it was
+    /// stored.
     pub async fn put_card(
         &self,
         agency: &str,

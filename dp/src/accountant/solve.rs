@@ -13,8 +13,9 @@ const BISECTION_TOLERANCE: f64 = 1e-7;
 const MIN_SAMPLING_RATE: f64 = 1e-9;
 
 /// Epsilon, rounded upwards, of `fixed` plus `steps` releases at sampling rate `q` and noise multiplier `z`: the
-/// inverse of [`calibrate`](super::calibrate). `fixed` is the curve of the job's other releases, and `correction` is
-/// what each step costs on top of its Gaussian part.
+/// inverse of [`calibrate`](super::calibrate). `fixed` is the Renyi DP curve of the job's other releases. `correction`
+/// is added to each step's subsampled Gaussian curve: it comes from `discrete_correction` with the compact encoding,
+/// and is zero otherwise.
 ///
 /// # Errors
 /// If a parameter is outside its domain.

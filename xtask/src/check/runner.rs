@@ -80,8 +80,8 @@ pub fn run(
             .extend(tests.chunks(batch_size).map(|tests| Batch { program, tests: tests.to_vec() }));
     }
     batches.sort_by_key(|batch| (!batch.is_federation(), !batch.is_compute_bound()));
-    // Use one worker more than there are cores, because federation tests often wait. An additional worker runs
-    // compute-bound tests beside them.
+    // Use `cores + 1` workers, because federation tests often wait. One more thread, not counted in `workers`, runs
+    // compute-bound tests while federation tests are queued.
     let workers = 1 + std::thread::available_parallelism().map_or(1, usize::from);
     let (queue, outcome) = (Mutex::new(VecDeque::from(batches)), Mutex::new(Outcome::default()));
     let start = Instant::now();

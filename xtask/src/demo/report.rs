@@ -125,7 +125,7 @@ impl Summary {
         let status_word = |met: bool| if met { "met   " } else { "MISSED" };
         format!(
             "\n  Targets of the full demo\n    {} epsilon at most {MAX_EPSILON}\n    {} within {MAX_AUC_GAP} of the \
-             pooled model (distance {auc_gap:.4})\n    {} above the best single agency",
+             pooled model (AUC gap {auc_gap:.4})\n    {} above the best single agency",
             status_word(meets_epsilon),
             status_word(auc_gap <= MAX_AUC_GAP),
             status_word(beats_best_agency)

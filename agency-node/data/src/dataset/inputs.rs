@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::chunked::ChunkedRows;
 use crate::sparse::{SparseRow, SparseRows};
 
-/// Narrower rows always stay dense, because sparse storage would cost more than it saves.
+/// Rows with fewer inputs than this always stay dense, because sparse storage would cost more than it saves.
 const MIN_SPARSE_WIDTH: usize = 64;
 
 /// Input rows of equal width.

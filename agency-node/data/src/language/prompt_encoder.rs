@@ -40,7 +40,7 @@ impl PromptEncoder {
         &self.columns
     }
 
-    /// Tokenizes the prompt template, filled with one text per column in column order.
+    /// Tokenizes the prompt template, filled with one text per column, in the order of `Self::columns`.
     pub fn encode_prompt(&self, cells: &[String]) -> Vec<u32> {
         let mut row = Row::default();
         row.start(1, self.columns.len());

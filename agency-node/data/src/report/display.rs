@@ -108,7 +108,7 @@ impl Display for ReportDisplay<'_> {
             report.skipped.over_person_limit,
             "skipped: beyond the job's limit of records per person",
         )?;
-        line(report.over_record_limit, "skipped: beyond the record limit of a dataset in a job")?;
+        line(report.over_record_limit, "skipped: beyond the maximum number of records per node")?;
         writeln!(f, "  {:>12}  used", format_thousands(report.used))?;
         if let Some(persons) = report.persons {
             writeln!(f, "  {:>12}  persons", format_thousands(persons))?;

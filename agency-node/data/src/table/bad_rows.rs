@@ -54,7 +54,7 @@ pub(crate) enum RowProblem {
     /// The follow-up time is missing or invalid. `is_invalid_date` is set if the time is computed from a date that is
     /// invalid.
     NoDuration { is_invalid_date: bool },
-    /// The exposure is missing or invalid.
+    /// The exposure of a count label, such as the observation time, is missing or invalid.
     NoExposure,
     /// The messages are not a usable conversation.
     Conversation(ConversationError),

@@ -1,7 +1,7 @@
 //! Builds the object store from the `[store]` settings and the standard environment variables of S3 clients.
 //!
-//! Credentials are never requested from a cloud's instance metadata service. Configuring neither an access key nor a
-//! role is an error.
+//! Credentials are never requested from a cloud's instance metadata service. A bucket needs an access key or an IAM
+//! role to assume; without either, building the store fails.
 
 use std::path::Path;
 
@@ -48,7 +48,7 @@ impl StoreConfig {
                 .any(|setting| setting.is_some());
         if has_role && self.objects_credentials_file.is_some() {
             return Err(
-                "store: set either objects_credentials_file or the role settings, not both".into(),
+                "store: set either objects_credentials_file or a role (objects_role_arn, objects_token_file, objects_sts_endpoint), not both".into(),
             );
         }
         if self.objects_encryption == Some(ObjectEncryption::S3) && self.objects_kms_key.is_some() {
@@ -142,7 +142,7 @@ impl StoreConfig {
         anyhow::ensure!(
             self.objects_token_file.is_some(),
             "the bucket is not Amazon's, and the token of AWS_WEB_IDENTITY_TOKEN_FILE may be meant for another service: \
-             name its token service with `objects_sts_endpoint`, or give the bucket other credentials"
+             set `objects_sts_endpoint` to the service that should receive the token, or use other credentials"
         );
         Ok(custom_endpoint.to_owned())
     }

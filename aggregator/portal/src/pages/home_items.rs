@@ -130,7 +130,7 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
             (
                 false,
                 "locked out",
-                "No valid certificate is known: `aggregator enrol token` creates a token for a new one.",
+                "No valid certificate is known: `aggregator enrol token` creates a token for a new certificate.",
             ),
             (
                 true,

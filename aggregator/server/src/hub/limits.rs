@@ -1,5 +1,5 @@
-//! Stores the policy limits that agencies publish for planning jobs. Writes wait for the next tick, so a node cannot
-//! flood the database, and a failed write is repeated.
+//! Stores the policy limits that agencies publish for planning jobs. Writes wait for the next tick of the hub's
+//! periodic timer, so a node cannot flood the database, and a failed write is repeated.
 
 use std::collections::BTreeMap;
 

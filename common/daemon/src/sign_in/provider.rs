@@ -33,7 +33,7 @@ pub struct Provider {
     client: Client,
     secret_file: Option<PathBuf>,
     key_file: Option<PathBuf>,
-    /// The site's address, without a slash at the end.
+    /// The URL of this daemon's web interface (not of the provider), without a slash at the end.
     site: String,
     cached_endpoints: Mutex<Option<(Instant, Arc<Endpoints>)>>,
 }
@@ -74,8 +74,9 @@ impl Provider {
         Ok(provider)
     }
 
-    /// Returns the URL at which a browser signs in. If the browser `has_signed_out`, the provider must not reuse the
-    /// previous user's session.
+    /// Returns the URL at which a browser signs in. `browser` is that browser's secret, from which the `state`
+    /// parameter, the nonce and the PKCE verifier are derived. If the browser `has_signed_out`, the provider must not
+    /// reuse the previous user's session.
     pub fn authorization_url(
         &self,
         browser: &Secret,

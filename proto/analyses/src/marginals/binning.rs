@@ -1,7 +1,8 @@
 //! Groups a column's histogram cells into the coarser bins that the two-way and three-way marginals use.
 //!
 //! Each bin adds noise to every table of its column, and within a bin all relations to other columns are lost. Rare
-//! categories therefore share a bin, and neighbouring ranges are merged while the expected loss is below the noise.
+//! categories therefore share a bin, and neighbouring ranges are merged while the estimated number of misplaced rows
+//! (see `group_numbers`) is below a multiple of the noise's standard deviation.
 
 use super::grid::Grid;
 use super::{BinnedColumn, CellValue, WeightedCell};
@@ -9,8 +10,8 @@ use super::{BinnedColumn, CellValue, WeightedCell};
 /// Minimum row count, in standard deviations of the noise, for which a category gets its own bin.
 const MIN_CATEGORY_SIZE: f64 = 3.0;
 
-/// Ranges are merged while that misplaces fewer rows than this many standard deviations of the noise. The value was
-/// tuned on census data.
+/// Ranges are merged while a merger misplaces fewer than `MAX_LOSS * noise` rows, where `noise` is the standard
+/// deviation of a count. The value was tuned on census data.
 const MAX_LOSS: f64 = 15.0;
 
 /// A column of at most this many distinct numbers is binned as finely as a category, so that a rare label keeps its bin.
@@ -90,8 +91,8 @@ fn group_categories(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usiz
 /// Repeatedly merges the two neighbouring groups whose merger misplaces the fewest rows.
 ///
 /// If groups of a and b rows differ by a total variation distance D in the other columns, merging them misplaces
-/// `2 D a b / (a + b)` rows. D is unknown. For a continuous quantity it grows with the share of rows that the groups
-/// span; for numeric codes it is large even between neighbours, and codes are recognised by their jagged histogram.
+/// `2 D a b / (a + b)` rows. D is unknown. For a continuous quantity, D grows with `(a + b) / total`; for numeric
+/// codes, D is large even between neighbours, and codes are recognised by their jagged histogram.
 fn group_numbers(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usize>> {
     let total = rows.iter().sum::<f64>().max(f64::MIN_POSITIVE);
     let occupied: Vec<f64> = rows.iter().copied().filter(|rows| *rows > 0.0).collect();

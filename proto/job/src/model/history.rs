@@ -1,7 +1,7 @@
-//! The evaluation history of a job with periodic evaluations: the sums so far and, if the job keeps the best model, its
-//! parameters.
+//! The evaluation history of a job with periodic evaluations: the sums so far and, if the job keeps the best model,
+//! that model's parameters.
 //!
-//! The history is part of the state, so the quorum's signature covers it and no party has to trust another about
+//! The history is part of the model state, so the quorum's signature covers it and no party has to trust another about
 //! earlier results. This module only encodes and decodes.
 
 /// The evaluations of a job so far.
@@ -29,8 +29,9 @@ pub(crate) const TAG: &[u8; 8] = b"TRBEVAL1";
 const NO_BEST_EVALUATION: u32 = u32::MAX;
 
 impl Evaluations {
-    /// Appends the canonical little-endian encoding: the tag, the number of sums, their length, the sums, and the index
-    /// of the best evaluation. The caller appends the best parameters, which are as large as the model.
+    /// Appends the canonical little-endian encoding: the tag, the number of sums, the number of values in each sum, the
+    /// sums, and the index of the best evaluation. The caller appends the best parameters, which are as large as the
+    /// model.
     pub(crate) fn encode_into(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(TAG);
         let length = self.sums.first().map_or(0, Vec::len);

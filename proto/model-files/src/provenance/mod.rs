@@ -40,9 +40,9 @@ pub const IN_TOTO: &str = "provenance.intoto.json";
 pub const PROV: &str = "prov.json";
 /// The CycloneDX bill of materials.
 pub const BOM: &str = "bom.cdx.json";
-/// The public key that signs the release.
+/// File name of the public key that verifies the release's signatures.
 pub const KEY: &str = "release-key.pem";
-/// The same key, signed by the aggregator.
+/// File name of the same public key with the aggregator's signature on it.
 pub const SIGNED_KEY: &str = "release-key.json";
 /// The signature over all other files.
 pub const SIGNATURE: &str = "model.sig";

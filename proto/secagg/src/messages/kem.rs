@@ -11,9 +11,10 @@ use crate::ids::{NodeIndex, NodeSet};
 /// Bytes of an ML-KEM-768 ciphertext (FIPS 203).
 pub const KEM_CIPHERTEXT: usize = 1088;
 
-/// One encapsulation of `from` to the key of `to`, with `from`'s confirmation
-/// that it holds the shared secrets of this direction. The signature makes the
-/// ciphertext as authentic as the hellos, so that breaking X25519 alone does not enable a man-in-the-middle attack.
+/// An ML-KEM encapsulation that node `from` made for the public key of node `to`, with `from`'s confirmation that it
+/// holds the shared secrets of this direction. The signature makes the ciphertext as authentic as the signed hello
+/// messages from the first half of the set-up, so that breaking X25519 alone does not enable a man-in-the-middle
+/// attack.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KemParcel {
     /// The node that encapsulated.
@@ -24,12 +25,12 @@ pub struct KemParcel {
     pub ciphertext: Box<[u8; KEM_CIPHERTEXT]>,
     /// Key confirmation under both shared secrets (X25519 and ML-KEM).
     pub confirmation: [u8; 32],
-    /// Signature of `from` under the epoch transcript.
+    /// Signature of `from` over the other fields and the epoch transcript.
     pub signature: Signature,
 }
 
 impl KemParcel {
-    /// The bytes that are signed, under an epoch transcript.
+    /// Returns the digest that is signed. It covers the epoch `transcript` and all fields except the signature.
     #[must_use]
     pub fn statement(&self, transcript: &Digest) -> Digest {
         let mut writer = Writer::new();
@@ -60,7 +61,7 @@ impl KemParcel {
     }
 }
 
-/// Declares a list of parcels, one type per direction.
+/// Declares a list of parcels, with one type for node to aggregator and one for aggregator to node.
 macro_rules! parcels {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*

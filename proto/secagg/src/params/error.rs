@@ -51,7 +51,7 @@ pub enum ParameterError {
     /// A number of neighbours that no sparse graph has.
     #[error(
         "degree is {degree}; in the sparse graph of {n} nodes it must be even and 2 to {max}, as \
-         a node has equally many neighbours on both sides and a share's slot is one byte"
+         a node has equally many neighbours on both sides of it in the ring, and a share's index must fit in one byte"
     )]
     Degree {
         /// The refused number.
@@ -75,8 +75,8 @@ pub enum ParameterError {
     #[error(
         "no graph with at most {max} neighbours per node protects {n} nodes against {corrupt} corrupt ones while \
          {missing} may be missing: lower the dropout fraction (or raise the survivor floor) or lower the corrupt \
-         fraction. Every roster has a graph for a dropout fraction of 0.1 with a corrupt fraction of 0.2, for 0.15 \
-         with 0.1, and for 0.05 with 0.33"
+         fraction. These pairs of (dropout fraction, corrupt fraction) work for every roster: (0.1, 0.2), \
+         (0.15, 0.1) and (0.05, 0.33)"
     )]
     NoGraph {
         /// Nodes on the roster.

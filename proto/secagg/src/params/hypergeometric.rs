@@ -1,10 +1,11 @@
 //! Tail probabilities of the hypergeometric distribution, with identical results on every processor.
 //!
 //! The code uses only `+ - * /` on `f64` in a fixed order, which IEEE 754 rounds deterministically, and no libm
-//! function, so all parties derive the same thresholds. Weights are relative to the weight at the mode, so none
-//! overflows, and a weight that underflows is below `2^-1000` of the total. All summands are positive. There are at
-//! most `2^8` of them, each a product of at most `2^8` ratios with two roundings per ratio, so the relative error is
-//! below `2^-40`. [`ROUNDING_MARGIN`] is a thousand times larger and is applied in the conservative direction.
+//! function, so all parties derive the same thresholds. A weight is a probability divided by the probability of the
+//! mode, so no weight overflows, and a weight that underflows is below `2^-1000` of the total. All summands are
+//! positive. There are at most `2^8` of them, each a product of at most `2^8` ratios with two roundings per ratio, so
+//! the relative error is below `2^-40`. [`ROUNDING_MARGIN`] is a thousand times larger and is applied in the
+//! conservative direction.
 
 /// Relative margin by which a computed tail must stay below its bound.
 const ROUNDING_MARGIN: f64 = 1.0 / (1u64 << 30) as f64;

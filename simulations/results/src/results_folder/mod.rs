@@ -84,8 +84,8 @@ impl RunFolder {
         self.written.check(&names)
     }
 
-    /// Removes an earlier run's results and tables, moves the `staged` tables into place, and returns their
-    /// location. Any `inputs` in this folder are preserved.
+    /// Removes an earlier run's results and tables, moves the `staged` tables into place, and returns the tables' new
+    /// location. `inputs` are the files that this run reads, which are never removed.
     ///
     /// # Errors
     /// If a table would replace a user's file or an input. Nothing is removed in that case.

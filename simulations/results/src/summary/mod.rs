@@ -121,8 +121,8 @@ pub struct Summary {
     /// The baselines trained on each agency's own records.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silo_models: BTreeMap<String, Models>,
-    /// Fraction of the other classes' test records that are predicted as the backdoor's target once the trigger is
-    /// inserted; absent without a backdoor.
+    /// Among the test records outside the backdoor's target class, the fraction that is predicted as that class once
+    /// the trigger is inserted; absent without a backdoor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backdoor_success: Option<f64>,
     /// Exposure of the canaries planted in the training texts, if any.
@@ -134,7 +134,8 @@ pub struct Summary {
     /// Error metrics, if the label is a number or a count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub amounts: Option<RegressionMetrics>,
-    /// Mean squared error on the model's input scale, for a network that predicts numeric features.
+    /// Mean squared error of a network that predicts numeric features. It is computed on the features as scaled or
+    /// standardised for the network's input, not in the columns' original units.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub squared_error: Option<MetricByModel>,
     /// Privacy mode, as in the job.
@@ -151,9 +152,9 @@ pub struct Summary {
     pub planned_epsilon: Option<f64>,
     /// Epsilon against each adversary, strongest guarantee first.
     pub epsilon_against: Vec<AgainstAdversary>,
-    /// Epsilon charged to the budget ledger after each certified round.
+    /// The job's cumulative charged epsilon after each certified round.
     pub epsilon_by_round: Vec<f64>,
-    /// Noise multiplier of a training release.
+    /// Noise multiplier of a training round.
     pub noise_multiplier: Option<f64>,
     /// Sampling rate of a training round.
     pub sampling_rate: f64,
@@ -165,7 +166,8 @@ pub struct Summary {
     /// models.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
-    /// Uploaded bytes per shared parameter, survivor and training round, including protocol messages.
+    /// The mean over training rounds of `uploaded bytes / (survivors * shared parameters)`. The bytes include protocol
+    /// messages.
     pub bytes_up_per_parameter: f64,
     /// Duration of a secure round.
     pub round_millis: RoundMillis,
@@ -177,7 +179,7 @@ pub struct Summary {
     pub scenario: Vec<String>,
     /// Name of the trainer.
     pub trainer: String,
-    /// Wall-clock seconds by phase, with `total`.
+    /// Wall-clock seconds by phase, and for the whole run under the key `total`.
     pub seconds: BTreeMap<String, f64>,
     /// Head of the job log: its length and last hash.
     pub record_head: RecordHead,

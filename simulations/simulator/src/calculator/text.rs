@@ -32,13 +32,13 @@ impl fmt::Display for PrivacySolution {
         for a in &self.adversaries {
             let (bound, estimate) = (number(a.epsilon_bound), number(a.epsilon_estimate));
             let (adversary, shares) = (a.adversary.description(), a.honest_shares);
-            writeln!(f, "{bound:>10} {estimate:>10}  {adversary} ({shares} noise shares)")?;
+            writeln!(f, "{bound:>10} {estimate:>10}  {adversary} ({shares} noise shares unknown to this adversary)")?;
         }
         if let Some(lanes) = &self.lanes {
             writeln!(
                 f,
                 "\nwide encoding: {} parameters in lanes of {} bits, {} bytes per parameter,\n\
-                 {} bytes per node and round; one node's noise has sigma {:.0} units",
+                 {} bytes per node and round; one node's noise has sigma {:.0} in fixed-point units",
                 lanes.dimension,
                 lanes.bits,
                 lanes.bytes_per_parameter,
@@ -47,7 +47,7 @@ impl fmt::Display for PrivacySolution {
             )?;
         }
         if !self.encodings.is_empty() {
-            writeln!(f, "\nencoding             bits  MB / round    noise")?;
+            writeln!(f, "\nencoding             bits  MB / round  extra noise")?;
         }
         for e in &self.encodings {
             let name = e.resolution.map_or("wide".to_owned(), |r| format!("compact = {r}"));
@@ -55,7 +55,7 @@ impl fmt::Display for PrivacySolution {
                 (e.vector_bytes as f64 / 1e6, (e.relative_noise - 1.0) * 100.0);
             writeln!(
                 f,
-                "{name:<19} {:>5} {megabytes:>11.3} {:>+8.1} %",
+                "{name:<19} {:>5} {megabytes:>11.3} {:>+10.1} %",
                 e.bits, extra_noise_percent
             )?;
         }

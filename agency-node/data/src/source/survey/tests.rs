@@ -95,7 +95,8 @@ fn other_columns_settle_a_decimal_mark_only_with_enough_evidence() {
         ("x;y", "2.947;1.5\n", None, false),
         ("x,y", "2.947,1\n", None, false),
         ("x;y", "2.947;1\n", None, true),
-        // The decimal mark of hand-typed doses is no evidence for that of machine-recorded weights.
+        // The decimal comma in `y` (say, hand-typed doses) does not settle the decimal mark of `x` (say,
+        // machine-recorded weights).
         ("x,y,z", "62.611,\"5,25\",39.1\n", None, false),
         ("x;y;z", "62.611;5,25;39.1\n", None, false),
         ("x,y", "62.611,\"5,25\"\n", None, true),

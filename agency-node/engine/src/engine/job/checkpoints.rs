@@ -97,7 +97,8 @@ impl CheckpointHistory {
 
 impl ActiveJob {
     /// Checks that the budget ledger has a charge for the latest certified round if this node is among its survivors.
-    /// If not, the data directory was rolled back and past releases are unknown.
+    /// If the charge is missing, the data directory was rolled back, and the node no longer knows how much privacy
+    /// budget it has spent.
     pub(in crate::engine) fn compare_with_ledger(
         &mut self,
         ledger: &BudgetLedger,

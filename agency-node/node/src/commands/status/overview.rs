@@ -27,7 +27,7 @@ pub(crate) struct Overview {
     pub(crate) jobs: Vec<Manifest>,
     /// Queries in progress.
     pub(crate) queries: Vec<Manifest>,
-    /// Pending requests.
+    /// Jobs and studies that are waiting for a data steward's decision or for their start.
     pub(crate) requests: Vec<PendingRequest>,
     /// The policy's `roster` setting, which determines how other agencies' keys are trusted.
     pub(crate) roster: Option<&'static str>,
@@ -88,7 +88,7 @@ impl Overview {
                 let requests = waiting::requests(&context, &hashes).await?;
                 (context.ledger, requests, context.clock_problem)
             }
-            // Without a policy nothing runs, regardless of decisions.
+            // Without a policy no job runs, whatever the stewards decide, so no pending request is listed.
             Err(_) => (BudgetLedger::replay(&storage.ledger_entries().await?)?, Vec::new(), None),
         };
         let datasets = DatasetState::load_all(dir, storage, &ledger).await?;

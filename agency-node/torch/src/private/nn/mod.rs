@@ -21,8 +21,8 @@ use super::PerSampleError;
 /// tensor's last whole block take a different code path, which may round differently.
 pub(crate) const SIMD_BLOCK: i64 = 64;
 
-/// Cross-entropy of each row `[B]`, summed over its positions: logits `[B, ..., classes]`, targets
-/// `[B, ...]` (i64); positions with the target -100 are ignored.
+/// Returns the losses `[B]` of `B` batch rows, each the cross-entropy summed over the row's positions. Takes logits
+/// `[B, ..., classes]`, targets `[B, ...]` (i64); positions with the target -100 are ignored.
 ///
 /// # Errors
 /// Shapes that do not fit, or a failure of libtorch.

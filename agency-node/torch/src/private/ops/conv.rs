@@ -8,7 +8,7 @@ use tch::Tensor;
 
 use crate::private::PerSampleError;
 
-/// Stride and zero padding of a convolution, the same in both directions.
+/// Stride and zero padding of a convolution, the same for height and width.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Geometry {
     /// The step between successive kernel positions.
@@ -28,7 +28,8 @@ pub(crate) fn forward(
     Ok(input.f_conv2d(weight, bias, [stride; 2], [padding; 2], [1, 1], 1)?)
 }
 
-/// Returns the input patch of each output position, `[B, L, C * kernel * kernel]`.
+/// Returns the input patch of each output position, `[B, L, C * h * w]`. `kernel` is the weight's shape,
+/// `[out, C, h, w]`.
 pub(crate) fn unfold(
     input: &Tensor,
     kernel: &[i64],

@@ -30,12 +30,12 @@ pub(crate) enum Op {
     LayerNorm { eps: f64 },
     /// Inputs times a scale, plus a shift.
     Scale,
-    /// A copy of the whole parameter for each row.
+    /// A copy of the whole parameter for each row of the batch.
     Copy,
 }
 
-/// The factored gradients of R rows with respect to one parameter. Each is a sum over T positions, in the network's
-/// data type.
+/// The factored gradients of R batch rows with respect to one parameter. Each row's gradient is a sum over T positions,
+/// in the network's data type.
 #[derive(Debug)]
 pub(crate) enum GradientForm {
     /// `sum_t left_t right_t^T`: left `[R, T, d]`, right `[R, T, p]`.

@@ -25,8 +25,9 @@ static SUBMISSIONS: Mutex<()> = Mutex::const_new(());
 pub struct JobText {
     /// The job file.
     pub toml: String,
-    /// The project's name, or `none`. If empty, it is taken from the job file, then from the study, then from the
-    /// user's only matching project.
+    /// The project's name, or the string `"none"` for no project. An empty string selects the first of these that
+    /// exists: the job file's project, the study's project, or the user's only open project that covers the job's
+    /// dataset and agencies.
     pub project: String,
     /// The study's hash. If empty, it is taken from the job file.
     pub study: String,
@@ -67,6 +68,7 @@ pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalEr
     let mut preview = submission::preview(store, &spec, None, &submitter)
         .await
         .map_err(attribute_to_field("job"))?;
+    // The queue quota applies to everyone except operators.
     if required_owner(member).is_some() {
         match submission::check_queue_quota(store, &submitter).await {
             Err(OperationError::Refused(why)) => preview.refusals.push(why),

@@ -123,7 +123,8 @@ fn add_months(day: &str, months: u32) -> Option<String> {
 pub struct InheritedTerms {
     /// The narrowest permissions: a use has to fit each of them.
     pub permissions: Vec<String>,
-    /// All conditions.
+    /// The modifier codes (conditions of use) of all datasets. Of several time limits (`TS`), only the shortest is
+    /// kept.
     pub modifiers: Vec<String>,
 }
 
@@ -145,7 +146,7 @@ impl InheritedTerms {
             }
         }
         modifiers.extend(months.map(|months| format!("TS:{months}")));
-        // Drop permissions that a narrower one implies.
+        // Drop a broad permission if a narrower one is present, because a use that fits the narrower one fits both.
         let has_permission =
             |code: &str| permissions.iter().any(|full_code| split_code(full_code).0 == code);
         let (disease, health, ancestry) =

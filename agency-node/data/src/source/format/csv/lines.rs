@@ -18,7 +18,8 @@ pub(super) struct Lines<R> {
     at: usize,
     ended: bool,
     number: u64,
-    /// The line terminator: a line feed, or a carriage return in files that use it alone.
+    /// The line terminator: a line feed, or a carriage return in files whose lines end with a carriage return and no
+    /// line feed.
     line_end: u8,
 }
 
