@@ -25,14 +25,14 @@ const SCRIPT: &str = include_str!("read.py");
 const NO_LIBRARY: i32 = 3;
 const WRONG_ENCODING: i32 = 4;
 
-/// Codes with their labels.
+/// Value labels: each stored code with the text that it stands for.
 pub(crate) type Labels = Vec<(Value, String)>;
 
 /// The metadata of a file.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Description {
     pub(crate) variables: Vec<Variable>,
-    /// The declared row count. Transport and portable files have none.
+    /// The declared row count. SAS transport files and SPSS portable files declare none.
     pub(crate) rows: Option<u64>,
     /// The value labels of a SAS catalog, by format name.
     pub(crate) catalog: BTreeMap<String, Labels>,
@@ -57,7 +57,7 @@ pub(crate) struct Variable {
 pub(crate) struct Reader {
     child: Child,
     output: BufReader<ChildStdout>,
-    /// Standard error, in a file so that it cannot block the script.
+    /// The script's standard error. It is a file, because a full pipe would block the script.
     errors: File,
     line: String,
     /// The file's name and format, for messages.
@@ -171,13 +171,13 @@ impl Reader {
         _ = self.errors.rewind().and_then(|()| self.errors.read_to_string(&mut stderr));
         let stderr = printable(stderr.lines().last().unwrap_or("it ended without a message"));
         let (path, format) = &self.path_and_format;
-        let catalog = if self.has_catalog { ", or its catalog is" } else { "" };
+        let catalog = if self.has_catalog { ", or its SAS catalog file has one of these problems" } else { "" };
         let problem = match code {
             Some(WRONG_ENCODING) => {
-                "the file's text is not in the expected encoding: specify it, such as --encoding windows-1252".to_owned()
+                "the file's text is not in the expected encoding: specify the file's encoding, such as --encoding windows-1252".to_owned()
             }
             _ => format!(
-                "it starts as {format} but is truncated, corrupt or protected by a password{catalog} (pyreadstat: {stderr}): \
+                "the file begins like {format} but is truncated, corrupt or protected by a password{catalog} (pyreadstat: {stderr}): \
                  copy or export it again"
             ),
         };

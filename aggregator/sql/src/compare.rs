@@ -1,7 +1,7 @@
 //! Compiles the comparison of a column with a constant.
 //!
 //! The constant is parsed in the column's type: a number, a date, or a category code in any equivalent spelling.
-//! Constants that no row can match are reported before the query is sent.
+//! Constants that no row can match are reported to the user before the query is sent.
 
 use tributary_job::query::{Comparison, Filter, TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
@@ -178,7 +178,7 @@ pub(crate) fn compare_date(
         return refuse(name.location, problem);
     }
     // The column's values are truncated to the start of their time unit. If the constant lies inside a unit, that
-    // unit's values are earlier than it, so `<` becomes `<=` and `>=` becomes `>`.
+    // unit's truncated values are earlier than the constant, so `<` becomes `<=` and `>=` becomes `>`.
     let (unit_index, is_unit_start) = (part.extract(moment), part.is_unit_start(moment));
     let is_equal = comparison == Comparison::Equal;
     let adjusted_comparison = match comparison {
@@ -210,7 +210,7 @@ pub(crate) fn compare_date(
         matches!(comparison, Comparison::LessOrEqual | Comparison::Equal | Comparison::Greater);
     let remark = (lacks_time && misses_rest_of_day).then(|| {
         Remark::Note(format!(
-            "{column_name} has times, and '{text}' is the first moment of that day; for whole days compare {column_name}::DATE"
+            "{column_name} includes the time of day, and '{text}' means 00:00 on that day; for whole days compare {column_name}::DATE"
         ))
     });
     let format_unit = |unit_index: i64| part.format_value(unit_index as f64).unwrap_or_default();

@@ -136,8 +136,8 @@ impl Svg {
         );
     }
 
-    /// Returns the SVG inside an element of `class`, with a title and description for screen readers. `id` must be
-    /// unique on the page.
+    /// Returns the SVG wrapped in a `div` of the CSS class `class`, with a title and description for screen readers.
+    /// `id` must be unique on the page.
     pub fn finish(self, class: &str, id: &str, title: &str, description: &str) -> String {
         format!(
             r#"<div class="{class}"><svg viewBox="0 0 {} {}" role="img" aria-labelledby="{id}-t {id}-d"><title id="{id}-t">{}</title><desc id="{id}-d">{}</desc>{}</svg></div>"#,

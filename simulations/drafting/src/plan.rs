@@ -10,7 +10,7 @@ use crate::detect::sentinels::count_of_rows;
 use crate::detect::words::Cleaning;
 use crate::profile::columns::{Column, Value};
 
-/// The decisions made so far, apart from the job itself.
+/// The drafting results so far that are not part of the job specification.
 #[derive(Debug)]
 pub(super) struct Plan<'a> {
     pub decisions: Vec<Decision>,

@@ -1,6 +1,6 @@
-//! Truncation of a prompt and an answer that together exceed the context.
+//! Truncation of a prompt and an answer that together exceed `context`, the model's context length in tokens.
 
-/// The practical maximum of bytes per token. Text beyond `context` times this is not tokenized.
+/// The practical maximum of bytes per token. Text beyond `context * MAX_TOKEN_BYTES` bytes is not tokenized.
 pub(crate) const MAX_TOKEN_BYTES: usize = 32;
 
 /// Records which parts of a record were truncated.
@@ -10,8 +10,8 @@ pub(crate) struct Truncation {
     pub cuts_answer: bool,
 }
 
-/// Returns the token limit for a prompt in a row of `context + 1`: the space that the answer leaves, but at least half
-/// of the row.
+/// Returns the token limit for a prompt in a row of `context + 1` tokens: the space that the answer leaves, but at
+/// least half of the row.
 pub(crate) fn max_prompt_tokens(context: usize, answer_tokens: usize) -> usize {
     let row = context + 1;
     row.saturating_sub(answer_tokens.max(1)).max(row / 2)

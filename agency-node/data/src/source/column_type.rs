@@ -26,7 +26,7 @@ pub enum ColumnType {
 }
 
 impl ColumnType {
-    /// Returns the type's name in a mapping.
+    /// Returns the type's name as written in a dataset's mapping (its rules for reading columns).
     pub fn name(self) -> &'static str {
         match self {
             Self::Whole => "whole",

@@ -27,13 +27,13 @@ pub(crate) fn open(path: &Path) -> Result<File, DataError> {
 }
 
 /// Reads a table and calls `on_row` for each usable row, until the callback has accepted `limit` rows. The callback
-/// returns `false` to reject a row that exceeds the per-person limit. White space around cells and around the
-/// specification's values is ignored.
+/// returns `false` to reject a row that exceeds the per-person limit. White space around cells and around the values
+/// that the specification lists (such as categories) is ignored.
 ///
-/// Rows beyond the limit are not read, which is reported to the operator. At the limit, inserting one record displaces
-/// another, so neighbouring files differ in two records, which exceeds the sensitivity that the noise is calibrated to.
-/// Registration rejects a file that exceeds the limit, so a node encounters one only if the file has grown since
-/// registration.
+/// Rows beyond `limit` are not read, which is reported to the operator. Once a file has `limit` usable rows, inserting
+/// one record displaces another, so neighbouring files differ in two records, which exceeds the sensitivity that the
+/// noise is calibrated to. Registration rejects a file that exceeds `limit`, so a node encounters such a file only if
+/// the file has grown since registration.
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,

@@ -30,9 +30,11 @@ pub struct JobSpending {
     pub last_charged: Option<OffsetDateTime>,
     /// Whether the job is still open and may incur more charges.
     pub is_open: bool,
-    /// The job's epsilon if it had been the only job. These values are not additive.
+    /// The job's epsilon if it had been the only job. The epsilons of several jobs do not add up to their combined
+    /// epsilon.
     pub epsilon: f64,
-    /// The fraction of the limit that the job has charged. These values are approximately additive.
+    /// The fraction of the account's limit that the job has charged, measured in Renyi divergence or in Gaussian `mu^2`
+    /// (whichever fraction is smaller), not in epsilon. The shares of several jobs add up approximately.
     pub share: f64,
 }
 

@@ -1,5 +1,5 @@
-//! Remembers which researcher submitted each offered job or study, and stores that requester once the offer needs a
-//! data steward's approval.
+//! Keeps in memory which researcher submitted each offered job or study, and writes that requester to the node's
+//! database once the offer needs a data steward's approval.
 //!
 //! A job may need approval long after its offer, when an earlier approval expires. Storing the requester at every offer
 //! would add a synced transaction to each query that needs no steward.
@@ -13,7 +13,8 @@ use tributary_wire::session::ToNode;
 use crate::consent::{MAX_WAITING, Requester};
 use crate::state::storage::{Storage, StorageError};
 
-/// Maximum number of offers that are remembered. An evicted one is offered again in the next session.
+/// Maximum number of offers that are remembered. An evicted offer's requester is learned again when the aggregator
+/// repeats the offer in the next session.
 const MAX_REMEMBERED: usize = 10 * MAX_WAITING;
 
 /// The requesters of the newest offers, by the hash of the job or study in hex; the newest first.

@@ -1,7 +1,7 @@
 //! Converts a table's rows to the inputs of a custom network.
 //!
-//! A row is *bad* if it has a non-finite value or an embedding index that is out of range. It is replaced by zeros, so
-//! that libtorch never receives it, and its privacy unit contributes exact zeros.
+//! A row is *bad* if it has a non-finite value or an embedding index that is out of range. The whole row is replaced by
+//! zeros, so that libtorch never receives the invalid value, and the row's privacy unit contributes exact zeros.
 
 use tributary_data::PADDING;
 use tributary_data::dropout::Dropout;
@@ -29,7 +29,7 @@ enum ValueKind {
     Real,
     /// A token index below the given vocabulary size.
     Token(u32),
-    /// An index into an embedding table of the given size, scaled to `[0, 1]`.
+    /// An index into an embedding table of the given size. The row stores `index / (size - 1)`, which lies in `[0, 1]`.
     Index(u32),
 }
 
@@ -143,7 +143,8 @@ impl ValueKind {
     }
 }
 
-/// Returns the size of the smallest embedding table. For text, all tables are indexed by tokens.
+/// Returns the number of entries of the smallest embedding table. In a network for text, all embedding tables are
+/// indexed by tokens, so a valid token must be below this number.
 fn smallest_embedding_size(graph: &Graph) -> u32 {
     let tables = graph.steps.iter().filter_map(|step| match step {
         Step::Embedding(step) => Some(&step.weight),

@@ -1,5 +1,5 @@
 //! Deadlines and upload scheduling in a running attempt: which nodes are late, what extends a deadline, and when a
-//! stalled upload admits another.
+//! stalled upload lets an additional node start uploading.
 //!
 //! This module must stay independent of frame contents and of cohort selection.
 
@@ -10,12 +10,13 @@ use tributary_secagg::{NodeIndex, NodeSet, ServerPhase};
 use super::{Attempt, Coordinator, Stage};
 use crate::event::{Effect, Now, Timeouts};
 
-/// One batch of uploads may take at most this multiple of the training timeout.
+/// One batch of uploads (as many as are planned to run concurrently) may take at most this multiple of the training
+/// timeout.
 const MAX_TIMEOUT_FACTOR: u64 = 20;
 
-/// Maximum number of additional upload turns per planned one. An attempt therefore keeps at most
-/// `1 + EXTRA_TURNS_FACTOR` times [`crate::Capacity::uploads`] unfinished uploads in scratch space, however many nodes
-/// stall.
+/// Maximum number of additional upload turns that stalls may cause, as a multiple of the planned number of concurrent
+/// uploads. An attempt therefore keeps at most `1 + EXTRA_TURNS_FACTOR` times [`crate::Capacity::uploads`] unfinished
+/// uploads in scratch space, however many nodes stall.
 const EXTRA_TURNS_FACTOR: usize = 2;
 
 /// The upload turns of one attempt. A turn is a node's permission to upload; only a limited number of nodes have one at
@@ -25,7 +26,7 @@ pub(super) struct UploadTurns {
     uploads: usize,
     /// The time at which each node's turn began or its upload last progressed. Entries are never removed.
     last_progress: BTreeMap<NodeIndex, u64>,
-    /// Nodes that have stalled. A second stall of the same node admits no further upload.
+    /// Nodes that have stalled. Only a node's first stall can give another node an additional turn.
     stalled: NodeSet,
     /// The number of additional turns granted so far.
     extra: usize,

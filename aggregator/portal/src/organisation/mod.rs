@@ -1,6 +1,6 @@
 //! The single sign-on pages, which the configuration section `[sign_in]` enables. `sign_in_flow.rs` redirects to the
-//! organisation's OpenID Connect identity provider and back, `sign_out.rs` signs out there, and `connect.rs` approves
-//! certificates for the command line.
+//! organisation's OpenID Connect identity provider and back, `sign_out.rs` signs the user out at that provider, and
+//! `connect.rs` lets the user approve a client certificate for the command line.
 
 mod connect;
 mod sign_in_flow;
@@ -24,8 +24,8 @@ pub struct Organisation {
     sign_in: SignIn,
     /// The cookie for a pending sign-in. It is `SameSite=Lax`, so that it is sent on the redirect from the provider.
     pending_sign_in: Cookie,
-    /// The cookie with the session's ID token, which the provider requires at sign-out. It does not authenticate the
-    /// user.
+    /// The cookie with the session's ID token, which the provider requires at sign-out. This cookie does not
+    /// authenticate the user to the portal.
     id_token: Cookie,
     /// The cookie that marks a browser whose last user signed out. It is `SameSite=Lax`, so that it is sent when
     /// another site links to the sign-in.

@@ -1,9 +1,10 @@
 //! Source statements, in which agencies declare their dataset when they accept a job.
 //!
-//! Statements are stored in the transaction of the job's next step, before its next round. The statement of every
-//! agency that contributes to a round is therefore stored without delaying a round. An invalid statement is dropped
-//! with a warning. The acceptance still counts unless the job names a study: verifying such a job requires a statement
-//! from every participant.
+//! Statements are stored in the next database transaction that the job commits anyway, which precedes the job's next
+//! round. The statement of every agency that contributes to a round is therefore stored without delaying a round. An
+//! invalid statement is dropped with a warning. Without a valid statement, an agency's acceptance counts only if the
+//! manifest's version is older than `Version::WITH_STUDY`. From that version on a job may name a study, and verifying a
+//! job that does so requires a statement from every participant.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ const MAX_STATEMENTS: u32 = 100;
 pub(super) struct Sources {
     /// Each agency's latest statement. Loaded from the store on first use, because the service may have restarted.
     latest: Option<BTreeMap<String, LatestStatement>>,
-    /// Statements to store with the job's next step.
+    /// Statements to store in the job's next database transaction.
     pub(super) pending: Vec<StoredSource>,
 }
 

@@ -18,7 +18,7 @@ pub use survival::{
 
 use crate::{AnalysisError, Context, VariableKind};
 
-/// Returns the position of a column in a row, with its encoding.
+/// Returns the position of a column in a row, and the column's kind (numeric or categorical).
 fn find_variable<'a>(
     context: &'a Context,
     name: &str,
@@ -37,7 +37,7 @@ fn find_number(context: &Context, name: &str) -> Result<(usize, f64), AnalysisEr
     }
 }
 
-/// Returns a row's cell, or `None` if it is missing.
+/// Returns the value at `position` in an input row, or `None` if that value is missing.
 fn read_cell(row: &[f64], position: usize) -> Option<f64> {
     row.get(position).copied().filter(|cell| !cell.is_nan())
 }

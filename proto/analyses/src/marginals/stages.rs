@@ -1,5 +1,6 @@
 //! The round schedule for measuring marginals. It derives each round's contingency tables from the earlier sums, and
-//! decodes all sums at the end.
+//! decodes all sums at the end. A column's *grid* divides its values into cells, and a *bin* is a group of grid cells.
+//! A *pair* or *triple* is the contingency table of two or three columns, with one cell per combination of their bins.
 
 use super::binning::Binning;
 use super::counter::{Axis, Counter, MIN_NOISE, bounded, rows_per_unit};
@@ -22,7 +23,7 @@ const TRIPLE_ROUNDS: usize = 3;
 /// [`MAX_PAIR_CELLS`].
 const MAX_BINS: usize = 64;
 
-/// Bins per column at which all pairs fit even with the maximum number of columns.
+/// Bins per column at which all pairs fit into `MAX_PAIR_CELLS` even with the maximum number of columns.
 const MIN_BINS: usize = 8;
 
 /// Maximum number of cells of all pairs together.
@@ -49,7 +50,7 @@ struct Refinement {
     counts: CountTable,
     decimals: Option<u8>,
     grid: Grid,
-    /// The number of cells of `grid` in each cell of the first grid.
+    /// The number of cells of `grid` in each cell of the unrefined grid.
     parts: Vec<usize>,
 }
 
@@ -89,7 +90,7 @@ impl<'a> Stages<'a> {
         Shape { rounds: rounds as u32, length: lengths.into_iter().max().unwrap_or(1) }
     }
 
-    /// Returns the program of the round after `earlier`.
+    /// Returns the counter for the next round, given the sums of all earlier rounds.
     pub(super) fn counter(&self, earlier: &[PublishedSum]) -> Counter {
         match earlier {
             [] => self.first_counter(),
@@ -206,8 +207,8 @@ impl<'a> Stages<'a> {
         matches!(self.grids[column], Grid::Ranges(_)) && !self.settings.columns[column].is_whole
     }
 
-    /// Returns the first round's program. Its tables count each column's grid cells, then decimal places where they are
-    /// unknown, then the rows per person.
+    /// Returns the first round's counter. Its tables count rows by grid cell (one table per column), then by number of
+    /// decimal places (for the columns that `counts_decimals` selects), then by the number of rows of the row's person.
     fn first_counter(&self) -> Counter {
         let cells = self
             .grids
@@ -301,7 +302,8 @@ impl<'a> Stages<'a> {
         Counter::new(self.context, axes.collect(), tables)
     }
 
-    /// Counts the chosen triples, or the pairs once more if no triple is worth its noise.
+    /// Returns the counter for the triples that `triples::choose` selects at the expected noise. If no triple is
+    /// selected, the counter counts the pairs once more.
     fn triple_counter(&self, columns: &[Column], pair_sums: &[PublishedSum]) -> Counter {
         let pair_counter = self.joint_counter(columns, &all_pairs(columns.len()));
         let mut pairs = Vec::new();
@@ -331,7 +333,7 @@ fn read_into(tables: &mut Vec<CountTable>, counter: &Counter, sums: &[PublishedS
     }
 }
 
-/// Returns the most decimal places that a significant number of rows has.
+/// Returns the largest number of decimal places whose row count exceeds `SIGNIFICANCE * table.noise`.
 fn significant_decimals(table: &CountTable) -> u8 {
     let counts = (0..=MAX_DECIMALS + 1).zip(&table.counts);
     counts

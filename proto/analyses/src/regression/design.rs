@@ -1,4 +1,5 @@
-//! The design matrix of a model: checks the model against the context, and encodes one row at a time.
+//! The design matrix of a model: checks the model against the job's `Context` (its columns and agencies, and whether it
+//! adds noise), and encodes one row at a time.
 
 use super::reader::Reader;
 use super::spec::{Factor, Family, Quantity, Regression};
@@ -61,7 +62,7 @@ impl Design {
         if count > limit || levels > 2 * MAX_INTERACTION_ORDER * limit {
             return fail(format!(
                 "the model has {count} terms; at most {MAX_NOISY_TERMS} are possible with noise and {MAX_EXACT_TERMS} \
-                 without. Remove interactions or categories with many levels"
+                 without. Remove interactions, or categorical columns that have many levels"
             ));
         }
         if count == 0 && (family == Family::Cox || !model.intercept) {

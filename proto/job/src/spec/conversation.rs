@@ -1,7 +1,8 @@
 //! How the messages of a conversation become one text: a model's chat template, reduced to fixed texts.
 //!
 //! A chat template is a Jinja program, and jobs carry no code. `simulate pin` runs the template once and records the
-//! text that it writes between each pair of roles. The job contains only those texts, so every party can inspect them.
+//! text that the template writes between two consecutive messages, for each pair of roles. The job contains only those
+//! texts, so every party can inspect them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -27,7 +28,7 @@ impl ChatRole {
     /// Every role.
     pub const ALL: [Self; 3] = [Self::System, Self::User, Self::Assistant];
 
-    /// Its name in messages and templates.
+    /// The role's name in chat messages and chat templates.
     pub fn name(self) -> &'static str {
         match self {
             Self::System => "system",
@@ -77,7 +78,8 @@ pub struct ChatFormat {
 pub struct ChatPart<'a> {
     /// The text.
     pub text: &'a str,
-    /// Whether it is the content of a message, in which the names of special tokens are plain text.
+    /// Whether `text` is the content of a message, as opposed to a fixed text of the template. In content, the name of
+    /// a special token is tokenized as plain text.
     pub is_content: bool,
     /// Whether the loss counts its tokens.
     pub is_learned: bool,

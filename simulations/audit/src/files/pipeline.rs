@@ -15,7 +15,7 @@ use super::super::mechanism::{NodePipeline, Seed};
 use super::super::mutants::{Mutant, MutantPipeline};
 use super::tasks::{Task, Work};
 
-/// One agency's inputs to one release.
+/// One agency's inputs to one release (the noisy sum of a query or of a round).
 pub struct FileCall<'a> {
     /// The agency's table.
     pub file: &'a Path,
@@ -23,7 +23,7 @@ pub struct FileCall<'a> {
     pub mapping: &'a str,
     /// The release to compute.
     pub task: &'a Task,
-    /// The sampler of the plan's noise share.
+    /// The sampler of this agency's share of the noise, as the plan sets it.
     pub noise: &'a DiscreteGaussian,
     /// Seed of the agency's randomness.
     pub seed: Seed,

@@ -15,7 +15,7 @@ pub fn privacy_unit(summary: &Summary) -> &'static str {
     }
 }
 
-/// Returns the sentence that replaces an unfavourable comparison if more training might reverse it.
+/// Returns the sentence that replaces an unfavourable comparison if more training might reverse that comparison.
 fn convergence_caveat(summary: &Summary) -> Option<&'static str> {
     match summary.convergence() {
         Convergence::Converged => None,
@@ -28,7 +28,8 @@ fn convergence_caveat(summary: &Summary) -> Option<&'static str> {
 
 const NOT_BETTER: &str = "In this run it does not beat the best agency alone.";
 
-/// A loss counts as equal to another if it is higher by at most this share.
+/// The federated model's loss counts as higher than a baseline's only if the excess is more than this fraction of the
+/// absolute value of the baseline's loss.
 const LOSS_TOLERANCE: f64 = 0.01;
 
 /// Returns the report's headline, which states the privacy guarantee and how the model compares with the baselines.
@@ -67,8 +68,8 @@ pub fn headline(summary: &Summary) -> String {
     format!("{n} agencies trained one model together. It beats what any of them learns alone{end}.")
 }
 
-/// Returns whether the federated model's loss exceeds `other` by more than the tolerance. Time-to-event losses can be
-/// negative.
+/// Returns whether the federated model's loss exceeds `other` by more than the tolerance. The tolerance is relative to
+/// `other.abs()`, because time-to-event losses can be negative.
 fn has_higher_loss(summary: &Summary, other: f64) -> bool {
     summary.test_log_loss - other > LOSS_TOLERANCE * other.abs()
 }
@@ -135,7 +136,8 @@ pub fn result(summary: &Summary) -> String {
     )
 }
 
-/// Formats an agency's gain from joining. A negative gain is shown as unknown if training had not converged.
+/// Formats an agency's gain from joining the federation. `alone` is the primary metric of the model trained on that
+/// agency's data only. A negative gain is shown as unknown if training had not converged.
 pub fn format_gain(summary: &Summary, alone: f64) -> String {
     match summary.gain(summary.quality(), alone) {
         gain if gain >= 0.0 || convergence_caveat(summary).is_none() => format!("{gain:+.3}"),

@@ -55,7 +55,8 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
         // The planted checks add a known row or person to a table and measure its effect on the released sums.
         add_planted(&mut report, pipeline, effort, &mut progress)?;
     }
-    // The mutants (deliberately broken pipelines) do not affect analyses, so skip those checks for them.
+    // The mutants (deliberately broken pipelines) do not affect analyses, so the planted checks of analyses are skipped
+    // when a mutant is audited.
     if built_in && args.mutant.is_none() {
         add_planted_analyses(&mut report, &mut progress)?;
     }

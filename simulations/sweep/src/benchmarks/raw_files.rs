@@ -20,8 +20,8 @@ pub(crate) fn missing_files_error(data: &Path, folders: &str, guide: &str) -> Si
     SimulationError::Data(format!("{} holds no {folders}; {guide}", data.display()))
 }
 
-/// Runs a script of `benchmarks/data` to convert raw files to tables, under `tables` in the results folder. Returns the
-/// tables and the script's output.
+/// Runs `script`, the source text of a Python script in `benchmarks/data`, to convert raw files to tables. The tables
+/// are written to the subfolder `tables` of the results folder. Returns the tables and the script's output.
 pub(crate) fn prepare(
     (data, folder): (&Path, &str),
     written: &WrittenFiles,

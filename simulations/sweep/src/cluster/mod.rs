@@ -1,7 +1,7 @@
 //! Prepares a sweep for a cluster scheduler.
 //!
-//! Every task runs the ordinary command on a subset of the cells (the points of the sweep's settings grid), and all
-//! write to one results folder. This module therefore copies no files, waits for no tasks and reads no results.
+//! Every task runs `simulate sweep` on a subset of the cells (the points of the sweep's settings grid), and all write
+//! to one results folder. This module therefore copies no files, waits for no tasks and reads no results.
 
 pub mod kubernetes;
 pub mod slurm;
@@ -93,7 +93,8 @@ pub struct Submission<'a> {
 }
 
 impl<'a> Submission<'a> {
-    /// Validates the sweep, so that errors appear before it is queued. `extra_arguments` are passed to every task.
+    /// Validates the sweep, so that errors appear before the scheduler queues any task. `extra_arguments` are passed to
+    /// every task.
     ///
     /// # Errors
     /// If the file is invalid, or a path cannot be written into a script.

@@ -65,8 +65,8 @@ pub fn learning(rows: &[Row], runs: &[Run]) -> Option<String> {
     (!chart.is_empty()).then(|| render_line_chart(chart, caption))
 }
 
-/// Renders a line chart. Intervals may extend the axis by the range of the values on each side, and are clipped beyond
-/// that.
+/// Renders a line chart. If the plotted values span `low` to `high`, the value axis grows by at most
+/// `max(high - low, 0.02)` at each end to fit their intervals. Longer intervals are clipped.
 fn render_line_chart(mut chart: Chart, caption: &str) -> String {
     let values = || chart.marks.iter().chain(&chart.reference_lines).filter_map(|mark| mark.value);
     let ((low, high), (interval_min, interval_max)) =

@@ -1,5 +1,5 @@
-//! Classifies cells for format inference. All cells of a class are parsed in the same way under every inferable format,
-//! so the class counts are sufficient to infer a column's format.
+//! Classifies cells for format inference. Each format that can be inferred (a decimal mark or a date order) treats all
+//! cells of a class alike, so the class counts are sufficient to infer a column's format.
 
 use std::ops::{Index, IndexMut};
 
@@ -29,7 +29,7 @@ pub(super) enum Class {
     AmbiguousPoint,
     /// `1,234`, which is invalid by default, 1234 if the decimal mark is a point, and 1.234 if it is a comma.
     AmbiguousComma,
-    /// A date that needs no pattern: `2024-01-31`.
+    /// A date that can be read without specifying a date format: `2024-01-31`.
     StandardDate,
     /// A date such as `3/4/2024`, with its separator's index in `DATE_ORDERS` and the orders of day and month in which
     /// it is valid.
@@ -49,9 +49,9 @@ pub(super) enum Class {
 pub(super) enum Order {
     DayFirst,
     MonthFirst,
-    /// Both, with the same result: `1/1/2024`.
+    /// Valid in both orders, which give the same date: `1/1/2024`.
     Same,
-    /// Both, with different results.
+    /// Valid in both orders, which give different dates: `3/4/2024`.
     Ambiguous,
 }
 

@@ -29,7 +29,7 @@ pub(super) fn describe_model(spec: &JobSpec) -> String {
     }
 }
 
-/// Returns one line for each of the author's statements in the model card.
+/// Returns one line for each text (intended use, limitations) that the job's author wrote for the model card.
 pub(super) fn describe_card_texts(spec: &JobSpec) -> Vec<String> {
     let Some(CardSpec { intended_use, limits, .. }) = &spec.card else { return Vec::new() };
     let texts = [("intended use", intended_use), ("limitations", limits)];
@@ -68,7 +68,7 @@ pub(super) fn describe_gate(spec: &JobSpec) -> Option<String> {
     let lines: Vec<String> = gate.iter().map(line).collect();
     Some(printable(&format!(
         "the model leaves the aggregator only if it passes the fairness gate, or if an operator waives the gate: {} \
-         (a record is predicted positive from probability {threshold}). The job's author chose these limits, which \
+         (a record is predicted positive at a probability of at least {threshold}). The job's author chose these limits, which \
          may be stricter than any model can meet",
         lines.join("; ")
     )))
@@ -118,7 +118,7 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
             format!("{column} (the target: a number, clamped to {min} to {max})")
         }
         LabelValues::Count { max } => {
-            format!("{column} (the target: a count, clamped to {max})")
+            format!("{column} (the target: a count, clamped to at most {max})")
         }
         _ => format!("{column} (the target)"),
     });
@@ -281,7 +281,7 @@ mod tests {
         for part in [
             "true positive rate by sex, a ratio between groups of at least 0.8",
             "; selection rate by sex, at most 0.5 apart between groups (",
-            "from probability 0.7)",
+            "at a probability of at least 0.7)",
         ] {
             assert!(description.contains(part), "{part}: {description}");
         }

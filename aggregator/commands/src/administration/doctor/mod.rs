@@ -169,8 +169,8 @@ impl DoctorContext<'_> {
                         file.map(|file| quoted(self.dir.path().join(file))).unwrap_or_default();
                     ("portal", format!("cp NEW-CERTIFICATE {file}"))
                 }
-                // A name of the form `role/name` is a user's. Any command that uses the identity renews that
-                // certificate.
+                // A name of the form `role/name` belongs to a user, not to an agency. Any command run with the user's
+                // identity directory renews the user's certificate, so the fix suggests a harmless one.
                 Holder::Member(name) if name.contains('/') => {
                     (name.as_str(), "aggregator job list --identity DIR".to_owned())
                 }

@@ -1,9 +1,9 @@
 //! Contrasts of gradients, which a noisy round sums instead of per-leaf gradients.
 //!
 //! A tree of depth d has `2^d` leaves and as many contrasts (Yates 1937, "The design and analysis of factorial
-//! experiments"). Each belongs to a set of levels and sums all gradients, negated if the record goes right at an odd
-//! number of those levels. Contrasts of one or two levels carry nearly all the signal, and omitting the rest lowers the
-//! sensitivity.
+//! experiments"). Each contrast is defined by a subset of the tree's levels. It sums the gradients of all records,
+//! negating a record's gradient if the record goes right at an odd number of those levels. Contrasts of one or two
+//! levels carry nearly all the signal, and omitting the rest lowers the sensitivity.
 
 use super::MAX_DEPTH;
 
@@ -45,7 +45,7 @@ impl LeafContrast {
         (0..MAX_DEPTH as usize).filter(move |bit| self.levels >> bit & 1 == 1)
     }
 
-    /// For a single-level contrast, returns its level counted from the deepest.
+    /// For a single-level contrast, returns its level, where 0 is the tree's deepest level of splits.
     pub(super) fn level(self) -> Option<usize> {
         self.levels.is_power_of_two().then(|| self.levels.trailing_zeros() as usize)
     }

@@ -1,11 +1,12 @@
 //! A folder of Parquet files as one table, as Spark, Dask and DuckDB write it.
 //!
 //! Files and folders whose names begin with `_` or `.` are writer metadata. A partition folder such as `year=2024`
-//! gives the column `year` that value in all files below it. The set of columns depends only on names and schemas.
-//! Files are read in name order.
+//! gives the column `year` that value in all files below it. The set of columns depends only on the names of the
+//! partition folders and the schemas of the files. Files are read in name order.
 //!
-//! Registration validates the files strictly. A registered folder is read with its stored columns, and no single file
-//! makes it unreadable: a file may hold one row, and a refusal would reveal that row.
+//! Registration validates the files strictly. A registered folder is read with the column list stored at registration,
+//! and no single file's content makes the folder unreadable: a file may hold just one row, and refusing a job because
+//! of that file would reveal the row's presence.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -33,7 +34,7 @@ const DAMAGED: &str = "a Parquet file of the folder cannot be read, so its rows 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Part {
     path: PathBuf,
-    /// The column name and value of each partition folder. An empty value is missing.
+    /// The column name and value of each partition folder. An empty string stands for a missing value.
     partitions: Vec<(String, String)>,
 }
 
@@ -46,7 +47,8 @@ pub struct ParquetFolder {
     /// The files' columns, followed by the partition columns.
     columns: Vec<String>,
     /// Whether a column outside `columns` reads as missing, as in JSON lines, instead of being an error. This applies
-    /// to datasets that were registered without a column list, where one file could otherwise cause a refusal.
+    /// to datasets that were registered without a column list, where the presence of one file could otherwise decide
+    /// whether a job is refused.
     accepts_any_column: bool,
     zone: Zone,
     /// The column types that were stored at registration.
@@ -228,7 +230,7 @@ impl FolderListing {
         {
             return Err(DataError::Malformed(format!(
                 "{} also contains Parquet files: a table's subfolders must be named after a column, as in year=2024. \
-                 Rename or move it",
+                 Rename that subfolder, or move it out of the table's folder",
                 other.display()
             )));
         }

@@ -25,7 +25,7 @@ type ShapeResult = Result<Shape, String>;
 /// The inferred properties of a value.
 struct ValueInfo {
     shape: Shape,
-    /// For embedding indices, the minimum number of rows of the table.
+    /// If the value holds embedding indices, the minimum number of rows of an embedding table that they index.
     embedding_rows: Option<u64>,
 }
 
@@ -74,7 +74,7 @@ impl Graph {
             if !needed.contains(&number) {
                 let name = step.name();
                 let problem = format!(
-                    "step {number} ({name}): the output does not depend on it: leave it out"
+                    "step {number} ({name}): the network's output does not depend on this step: remove the step"
                 );
                 return Err(SpecError::new("model.steps", problem));
             }
@@ -225,7 +225,7 @@ impl<'a> Scope<'a> {
         let shape = self.tensors.get(name).map(|shape| &**shape);
         shape.ok_or_else(|| {
             let short: String = name.chars().take(64).collect();
-            format!("there is no tensor {short:?}: add it to `tensors`, or use the name that it has there")
+            format!("there is no tensor {short:?}: add it to `tensors`, or use a name that `tensors` lists")
         })
     }
 
