@@ -107,7 +107,7 @@ impl Federation {
         Evidence::read(&self.export(job))
     }
 
-    /// Exports a job's evidence; returns the folder.
+    /// Exports a job's evidence, and returns the folder that contains the exported files.
     ///
     /// # Panics
     /// If the command fails.

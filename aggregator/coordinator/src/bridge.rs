@@ -76,7 +76,7 @@ impl Bridge {
         if size > MAX_OFFER_BYTES {
             return Err(OfferError(format!(
                 "together with the manifest of the job it continues, it has {size} bytes, but at most \
-                 {MAX_OFFER_BYTES} can be sent: submit it as a new job"
+                 {MAX_OFFER_BYTES} can be sent: submit the job without --from-job"
             )));
         }
         Ok(self)
@@ -121,7 +121,8 @@ impl Bridge {
     }
 
     /// Extracts the resume information for a query whose newest key epoch is `epoch`. If the node is also in a training
-    /// job, its `Hello` can only list the query as waiting, which implies that it holds the keys.
+    /// job, its `Hello` has no resume entry for the query, and lists the query in `waiting_jobs`. The node is then
+    /// assumed to hold the keys of `epoch`.
     pub fn resume_query(&self, hello: &Hello, epoch: u32) -> Resume {
         let reported = self.resume(hello);
         if reported == Resume::default() && hello.waiting_jobs.contains(&self.job) {

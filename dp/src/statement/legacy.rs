@@ -1,8 +1,8 @@
 //! The legacy wording of privacy statements (formats 1 to 3).
 //!
-//! Releases 0.1.0 to 0.3.0 wrote this text, and jobs up to manifest version 12 still get it. Verification compares it
-//! word for word, so **never edit these literals**. To see what a constant means, read the standard wording with which
-//! `promises.rs` or `simulation.rs` pairs it.
+//! Releases 0.1.0 to 0.3.0 wrote this text, and jobs up to manifest version 12 still get it. Verification compares a
+//! statement with this text word for word, so **never edit these literals**. To see what a constant means, read the
+//! standard wording with which `promises.rs` or `simulation.rs` pairs it.
 
 use super::Wording;
 

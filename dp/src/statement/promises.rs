@@ -16,7 +16,7 @@ pub(super) fn adjacency(unit: Unit, wording: Wording) -> &'static str {
     }
 }
 
-/// The value of `nature`: a statement's epsilon is a proven upper bound.
+/// The value of a statement's field `nature`. It means that the statement's epsilon is a proven upper bound.
 pub(super) const BOUND: &str = "bound";
 
 /// Describes how units are sampled. `is_partitioned` indicates that some releases use only held-out units.
@@ -31,7 +31,7 @@ pub(super) fn sampling(unit: Unit, is_partitioned: bool, wording: Wording) -> St
     }
 }
 
-/// Returns the suffix of a release's kind that names the units used.
+/// Returns the text that is displayed after a release's kind, to say which privacy units the release uses.
 pub(super) fn part(part: Part) -> &'static str {
     match part {
         Part::All => "",
@@ -132,7 +132,8 @@ const ADAPTIVE: &str = "the last coordinate of a training release counts the uni
 const ROOM: &str = "a release with `room` uses a smaller s if the sum would otherwise overflow \
     when every node contributes that amount to one coordinate";
 
-/// Needs no legacy wording, because only jobs from manifest version 13 on set `fallback_survivors`.
+/// In this text, "between that and min_survivors" means `fallback_survivors <= t <= min_survivors`. The text needs no
+/// legacy wording, because only jobs from manifest version 13 on set `fallback_survivors`.
 const FALLBACK: &str = "in a release with `fallback_survivors` each attempt fixes a number t \
     between that and min_survivors, nodes use h = t - colluders, and they unmask no sum over \
     fewer than t vectors; all claims are for t = min_survivors, which is the worst case against \

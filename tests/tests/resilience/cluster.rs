@@ -19,7 +19,7 @@ const AGENCIES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 /// Timeout, far longer than a lease and a node's timeouts, because these tests assert no durations.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A cluster of two aggregator processes. The nodes alternate in which one they try first.
+/// A cluster of two aggregator processes. Half of the nodes try to connect to one process first, and half to the other.
 struct TestCluster {
     federation: Federation,
     root: TempDir,

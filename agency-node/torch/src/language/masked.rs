@@ -1,7 +1,8 @@
 //! Masked language modelling with encoders, on unlabelled text.
 //!
-//! The masked positions are a function of the window and the parameters ([`tributary_data::language::masking`]), so a
-//! record's gradient depends on nothing else. In evaluation they depend on the window alone.
+//! The masked positions are a function of the record's window of tokens and the model parameters
+//! ([`tributary_data::language::masking`]), so a record's gradient depends on nothing else. In evaluation the masked
+//! positions depend on the window alone.
 
 use tributary_data::language::masking::{self, Salt};
 use tributary_job::family::{Encoder, Family as _};

@@ -1,7 +1,7 @@
 //! Defaults for jobs that involve older software: an agency's node, the aggregator, or the job that is continued.
 //!
-//! A job file that names no newer setting runs with the defaults that all of them support. Each function changes only
-//! settings that the file omits, and returns a note for the submitter if the job loses a newer default.
+//! A job file that names no newer setting runs with the defaults that all the software involved supports. Each function
+//! changes only settings that the file omits, and returns a note for the submitter if the job loses a newer default.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,9 @@ use tributary_job::{JobSpec, Manifest, Version};
 use crate::jobs::StoredJob;
 use crate::jobs::omitted_settings::short_list;
 
-/// Limits the defaults to those that all of the job's agencies support. `versions` maps each agency to its newest
-/// manifest version. An agency without an entry has not connected yet and is assumed to be up to date.
+/// Limits the defaults to those that all of the job's agencies support. `versions` maps each agency to the newest
+/// manifest version that its node supports. An agency without an entry has not connected yet and is assumed to be up to
+/// date.
 pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
     let required_version = Version::minimum_for(spec).number();
     let known_versions =
@@ -82,13 +83,13 @@ pub fn specification_as_run(job: &StoredJob) -> String {
 pub fn limit_to_older_aggregator(spec: &mut JobSpec) -> Option<String> {
     let before = spec.clone();
     spec.limit_defaults_to(Version::TWELVE.number());
-    // An older aggregator does not report the manifest versions that it and its agencies support. Assume one before
-    // 12, under which the privacy costs of evaluations and training add up.
+    // An older aggregator does not report the manifest versions that it and its agencies support. Assume a version
+    // before 12, under which the privacy costs of evaluations and training add up.
     spec.assume_sequential_composition();
     downgrade_note("the aggregator's software is older", &before, spec)
 }
 
-/// Copies the omitted tree settings from the job that is continued.
+/// Fills in the tree settings that the job file omits, with the values of `parent_spec`, the job that is continued.
 pub fn inherit(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<String> {
     let before = spec.clone();
     spec.inherit_defaults_from(parent_spec);

@@ -216,7 +216,7 @@ fn date_columns_accept_bounds_or_value_lists() {
     // The bounds are 2013-01-01 and 2014-02-01, in days since 1970-01-01.
     assert!(matches!(query.columns["day"], Column::Time { min: 15706.0, max: 16102.0, .. }));
     assert_eq!(JobSpec::from_toml(&toml::to_string(&job).unwrap()).unwrap(), job);
-    // A constant that no card covers is rejected before any budget is spent.
+    // A query that compares `day` with a date beyond the bounds of every card is rejected before any budget is spent.
     let unknown = "SELECT COUNT(*) FROM flights WHERE day > '2015-01-01'";
     let error = prepare(unknown, &entries).unwrap_err().to_string();
     assert!(error.contains("day lies between 2013-01-01 and 2014-02-01"), "{error}");
@@ -229,7 +229,7 @@ fn date_columns_accept_bounds_or_value_lists() {
     );
 }
 
-/// A query is submitted as a job file, and its answer is accepted only if the manifest matches.
+/// A query is submitted as a job file, and its answer is accepted only if the job's manifest matches the submitted job.
 #[test]
 fn query_round_trips_through_its_job_file() {
     let sql = "SELECT port, COUNT(*) FILTER (WHERE delay > 15.5 OR delay IS NULL) / COUNT(*) AS late, MEDIAN(delay), \
@@ -400,7 +400,7 @@ fn study_query_goes_only_to_approving_agencies() {
     let refused = "dl: it has not approved the study (refused by a data steward there)";
     assert_eq!(why, [refused, "ua: the study was not sent to it"]);
 
-    // An answer that the same agencies gave outside the study is not reused for it.
+    // An answer that the same agencies gave outside the study is not reused for the study's query.
     let mut plain = prepare(sql, &entries).unwrap();
     plain.agencies.retain(|agency| spec.agencies.contains(&agency.name));
     let done = job_status(&plain, &[], JobState::Done, "");

@@ -45,8 +45,8 @@ impl Hub {
         }
     }
 
-    /// Returns the waiting jobs whose agencies and capacity are available, in order. Queries of the least recently
-    /// served submitter come first.
+    /// Returns the waiting jobs whose agencies are ready and that fit within the resource limits, in the order of their
+    /// admission. Queries of the least recently served submitter come first.
     fn admit(&mut self) -> Vec<String> {
         let waiting = &self.waiting;
         self.queue

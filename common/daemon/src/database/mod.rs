@@ -1,5 +1,5 @@
-//! SQLite helpers shared by the daemons: schema migrations, large values and consistent copies. The only table used
-//! here is `piece`.
+//! SQLite helpers shared by the daemons: schema migrations, large values and consistent copies. The helpers require
+//! only one table in a daemon's schema: `piece`, which holds the overflow of large values.
 
 pub mod pieces;
 
@@ -24,7 +24,7 @@ pub fn migrator(steps: &[(i64, &'static str, &'static str)]) -> Migrator {
 /// Writes a consistent copy of the database to a new file, even during concurrent writes.
 ///
 /// # Errors
-/// If there is such a file already, or it cannot be written.
+/// If the file `to` already exists or cannot be written.
 pub async fn copy(from: &SqlitePool, to: &Path) -> Result<(), sqlx::Error> {
     let not_text = || sqlx::Error::Configuration("the copy's path is not UTF-8".into());
     let path = to.to_str().ok_or_else(not_text)?;

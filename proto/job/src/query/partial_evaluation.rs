@@ -1,9 +1,10 @@
 //! Abstract evaluation of a condition on a row of which only some cells are known.
 //!
-//! Conditions compare cells with constants, so each column has only a few distinguishable classes of values:
-//! missing, each mentioned text, any other text, each mentioned number and the gaps between them. An unknown cell may
-//! be in any class, and subconditions are treated as independent. True, false and unknown are tracked separately, as
-//! `NOT` requires. The result always contains the condition's actual truth value.
+//! Conditions compare cells with constants, so each column has only a few distinguishable classes of values: missing,
+//! each mentioned text, any other text, each mentioned number and the gaps between them. An unknown cell may be in any
+//! class, and subconditions are treated as independent. SQL's three truth values (true, false and `UNKNOWN`, the result
+//! of comparing a missing value) are tracked separately, as `NOT` requires. The result is a set of possible truth
+//! values that always contains the condition's actual truth value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -144,7 +145,8 @@ pub(super) enum Condition {
 }
 
 impl Condition {
-    /// Compiles a filter whose constants are already in `columns`; `None` is always true.
+    /// Compiles a filter whose constants are already in `columns`; a `filter` of `None` gives a condition that is
+    /// always true.
     pub(super) fn compile<'a>(filter: Option<&'a Filter>, columns: &mut Columns<'a>) -> Self {
         let mut all = |parts: &'a [Filter]| {
             parts.iter().map(|part| Self::compile(Some(part), columns)).collect::<Vec<_>>()

@@ -62,7 +62,8 @@ impl OperationKind for Training {
     }
 }
 
-/// Plans training with the given noise multiplier, or one calibrated to the target epsilon.
+/// Plans training with `privacy.noise_multiplier` or, if that is unset, with a multiplier calibrated to the target
+/// epsilon.
 fn plan(job: &PlanInputs<'_>) -> PlanResult {
     let (privacy, training) = (&job.spec.privacy, &job.spec.training);
     let sum_len = job.forest_grower.map_or(job.parameters, |grower| grower.sum_len());
@@ -74,7 +75,8 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
         sampling_rate: privacy.sampling_rate,
         count_noise: privacy.adaptive_clip.map(|rule| rule.count_noise.unwrap_or(job.batch / 20.0)),
         compact: privacy.compact,
-        // In a calibration round all sampled records may add the clip norm to one coordinate.
+        // `room` is the magnitude that one coordinate must hold without clamping. In a round that calibrates the
+        // model's predictions, every sampled record may add the clip norm to the same coordinate.
         room: (training.calibration_rounds > 0).then(|| {
             let records = job.max_records as f64;
             privacy.clip_norm * sample_size_bound(privacy.sampling_rate * records).min(records)
@@ -122,8 +124,8 @@ pub(crate) fn unrotate(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Opt
     Some(unrotated)
 }
 
-/// Updates the vectors of `next` and counts the round. The vectors may be just a chunk of the model, provided that the
-/// round's sum and `unrotated` start at that chunk's offset.
+/// Updates the vectors of `next` and increments its number of completed rounds. The vectors may be just a chunk of the
+/// model, provided that the round's sum and `unrotated` start at that chunk's offset.
 pub(crate) fn step(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut ModelState) {
     let Round { plan, spec, operation, state, sum, survivors } = *round;
     let training_round = plan.schedule.training_rounds_in(state.completed);

@@ -86,7 +86,7 @@ pub(super) static ALL: [Feature; 13] = [
         is_used_by: |spec| spec.data.text.as_ref().is_some_and(|text| text.pair.is_some()),
         field: "data.text.pair",
         name: "pairs of texts",
-        outdated_message: "the installed version cannot compare texts",
+        outdated_message: "the installed version does not support pairs of texts",
     },
     Feature {
         is_used_by: |spec| spec.data.text.as_ref().is_some_and(TextSpec::has_answers),
@@ -97,8 +97,8 @@ pub(super) static ALL: [Feature; 13] = [
 ];
 
 /// Returns whether a private job splits its privacy units into held-out and training parts. Such a job has a lower
-/// privacy cost under version 12, but also runs on older software. If the unit is a whole agency, it contributes to
-/// every sum, so there is no split.
+/// privacy cost under version 12, but also runs on older software. If the privacy unit is a whole agency, each agency
+/// contributes to every sum, so there is no split.
 pub(crate) fn has_holdout_split(spec: &JobSpec) -> bool {
     spec.privacy.mode.is_private() && spec.evaluation.is_some() && spec.unit() != Unit::Silo
 }

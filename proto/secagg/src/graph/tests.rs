@@ -118,10 +118,11 @@ fn every_order_of_the_ring_is_equally_likely() {
 }
 
 /// Enumerates all sets of at most two corrupt nodes and all sets of live honest nodes, as bit masks. The Shamir
-/// threshold is k/2 + (the maximum number of corrupt nodes among k/2 consecutive ones) + `extra`.
+/// threshold is k/2 + (the maximum number of corrupt nodes among k/2 consecutive ones) + `extra`, where k = 2 * `half`
+/// is the graph's degree.
 ///
 /// Over the cases in which the live honest nodes are disconnected, returns the total number of components, and the
-/// number of those in which every node's self mask can be reconstructed.
+/// number of components in which every node's self mask can be reconstructed.
 fn count_unmaskable_components(graph: &Graph, half: usize, extra: u32) -> (u32, u32) {
     let order = ring(graph);
     let n = order.len();

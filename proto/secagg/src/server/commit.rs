@@ -51,7 +51,7 @@ impl Phase for Committing {
         core.verify_signature(from, &commit)?;
         let peers = core.graph.peers(from).intersection(&core.cohort);
         if !commit.entries.iter().map(|entry| entry.parcel.to).eq(peers.iter()) {
-            return Err("dealt shares to other nodes than the cohort".into());
+            return Err("its list of share recipients differs from its peers in the cohort".into());
         }
         let Some(key) = core.config.roster.member(from) else {
             return Err("is not on the roster".into());
@@ -140,7 +140,7 @@ fn contradictions(commits: &Commits) -> Vec<(NodeIndex, NodeIndex)> {
 /// Waits until the nodes' vectors are ready.
 pub(super) struct Training {
     relays: Arc<Relays>,
-    /// The signed statement of each node's relay.
+    /// For each node, the digest of the share relay that was sent to it. The node's `Ready` must repeat this digest.
     statements: BTreeMap<NodeIndex, Digest>,
     committed: NodeSet,
     ready: NodeSet,
@@ -193,8 +193,9 @@ impl Phase for Training {
         Ok(())
     }
 
-    /// Complaints cannot be proved, so no grant may contain both nodes of a dispute. A complaint still counts if its
-    /// sender has stopped because of the bad shares.
+    /// Complaints cannot be proved, so the set of nodes that may upload (the `UploadGrant`) must not contain both a
+    /// complaining node and the dealer that it accuses. A complaint still counts if its sender has stopped because of
+    /// the bad shares.
     fn pending_evictions(&self, core: &AttemptState) -> Vec<(NodeIndex, String)> {
         let corrupt = core.config.roster.thresholds.corrupt;
         resolve_disputes(self.complaints.clone(), &core.present, corrupt)

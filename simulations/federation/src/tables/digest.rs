@@ -1,4 +1,4 @@
-//! Hashes of table files, which identify saved rounds and cached results.
+//! Hashes of table files. They identify the data from which saved rounds and cached results were computed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use tributary_data::source::parquet_parts;
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
 
-/// Hash of all tables.
+/// Hash of the agencies' training tables and the test table.
 pub fn digest(data: &DataDir, agencies: &[String]) -> Result<String, SimulationError> {
     digest_files(agencies.iter().map(|agency| data.train(agency)).chain([data.test()]))
 }

@@ -60,7 +60,7 @@ fn calibration_advice(spec: &JobSpec, calibration_result: &Calibration) -> Optio
         let advice = "Class weights shift probabilities: remove data.label.class_weights if you need them calibrated";
         return Some(advice.to_owned());
     }
-    // Recommend a tenth of the training rounds, but between 3 and 12.
+    // Recommend a tenth as many calibration rounds as training rounds, but between 3 and 12.
     let rounds = (spec.training.rounds / 10).clamp(3, 12);
     let mut recalibrated = spec.clone();
     recalibrated.training.calibration_rounds = rounds;

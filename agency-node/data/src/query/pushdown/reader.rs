@@ -13,7 +13,8 @@ use crate::mapping::{MappedTable, Mapping};
 use crate::query::cells::{CellDecoder, CellValue};
 use crate::source::{Names, Row, Table, Zone};
 
-/// Converts database cells to query values through the mapping.
+/// Converts database cells to query values through the dataset's mapping, which translates the agency's column names,
+/// codes and units to the federation's.
 pub(super) struct Reader<'a> {
     /// The selected database columns, in the order in which rows must provide them.
     pub(super) selected: Vec<usize>,
@@ -33,7 +34,8 @@ pub(super) struct Reader<'a> {
 pub(super) struct Source {
     /// The indices of the database columns from which the query column is derived.
     pub(super) inputs: Vec<usize>,
-    /// Set if the column is one unchanged database column of the type that the query expects.
+    /// Set if the query column is a single database column whose values the mapping does not transform, and whose type
+    /// is the one that the query expects.
     pub(super) typed: Option<TypedColumn>,
 }
 

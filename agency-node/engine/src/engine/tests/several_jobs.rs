@@ -164,8 +164,9 @@ fn job_waits_for_budget_that_another_has_reserved() {
     );
 }
 
-/// The job in progress uses another dataset's budget. The reply is still `Busy` until that job ends, so that it does
-/// not reveal which datasets share a budget.
+/// An offered job exceeds its dataset's budget, while the job in progress uses a different budget. The node
+/// nevertheless replies `Busy` until the job in progress ends, so that the reply does not reveal which datasets share a
+/// budget.
 #[test]
 fn budget_refusal_is_deferred_even_for_another_account() {
     let mut federation = Federation::new(JOB);

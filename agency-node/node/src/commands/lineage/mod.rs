@@ -1,6 +1,6 @@
 //! The `agency-node lineage` command, which shows this agency's inputs to a job from its audit log and registrations.
 //!
-//! The report is private, because it names files and mappings that no other party knows.
+//! The report is confidential to the agency, because it names files and mappings that no other party knows.
 
 mod audit_history;
 
@@ -91,7 +91,7 @@ async fn report(dir: &DataDir, prefix: &str) -> anyhow::Result<Report> {
     let job = find_recorded_job(&storage, prefix).await?;
     let job = job.with_context(|| {
         format!(
-            "no job that begins with {prefix:?} was accepted here; `agency-node study list --all` names those that \
+            "no job that begins with {prefix:?} was accepted here; `agency-node study list --all` lists the jobs that \
              were offered"
         )
     })?;
@@ -168,7 +168,7 @@ impl Report {
                 "file and mapping are unchanged".to_owned()
             }
             (_, Some(changed)) => format!("file or mapping changed at {changed}"),
-            (Some(_), None) => "file or mapping have changed since".to_owned(),
+            (Some(_), None) => "file or mapping have changed since this version".to_owned(),
             (None, None) => "it is unknown whether file and mapping have changed".to_owned(),
         }
     }

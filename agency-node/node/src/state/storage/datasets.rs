@@ -15,7 +15,7 @@ pub struct DatasetRow {
     pub path: String,
     /// The declared, public record count.
     pub declared_records: u64,
-    /// Hash of the file's bytes at registration, hex; `None` if version 0.1 registered it. Never
+    /// Hash of the file's bytes at registration, hex; `None` if Tributary 0.1 registered the dataset. The hash never
     /// leaves the agency.
     pub content: Option<String>,
     /// How the dataset's records are read.

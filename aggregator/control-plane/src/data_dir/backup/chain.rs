@@ -18,8 +18,8 @@ pub(super) const INDEX: &str = "index.json";
 /// The [`BaseReference`] of an incremental backup.
 pub(super) const BASE: &str = "base.json";
 
-/// Maximum number of backups in one chain. The next one is a full backup again, which bounds the duration of a restore
-/// and the number of files that must be intact for it.
+/// Maximum number of backups in one chain. Once a chain has this length, the next backup is a full one. This bounds the
+/// duration of a restore and the number of files that a restore needs intact.
 const MAX_CHAIN_LENGTH: usize = 500;
 
 /// The base of an incremental backup.
@@ -52,7 +52,7 @@ impl BackupFile {
     /// Reads the backup's index. Returns `None` if a version without incremental backups made the file.
     ///
     /// # Errors
-    /// If it is damaged.
+    /// If the backup file or its index is damaged.
     pub fn index(&self) -> anyhow::Result<Option<BackupIndex>> {
         let index = archive::read_file(&self.path, INDEX)?.1;
         let index = index.map(|json| serde_json::from_slice(&json)).transpose();
@@ -103,7 +103,7 @@ impl BackupFile {
         match found {
             Some(found) => Ok(Some(found)),
             None => bail!(
-                "{} is an incremental backup, and its base {} is missing or damaged: put that file into the same folder",
+                "{} is an incremental backup, and its base {} is missing or damaged: put an intact copy of the base into the same folder as the incremental backup",
                 self.path.display(),
                 name.display()
             ),
@@ -151,7 +151,7 @@ impl BaseReference {
     }
 }
 
-/// Merges a chain into one database in the folder `scratch`, and returns its path. Every hash is checked.
+/// Merges a chain into one database in the folder `scratch`, and returns the database's path. Every hash is checked.
 pub(super) async fn merge(chain: &[BackupFile], scratch: &Path) -> anyhow::Result<PathBuf> {
     let (state, changes) = (scratch.join(STATE), scratch.join(CHANGES));
     let (full, incremental) = chain.split_first().context("there is no backup")?;

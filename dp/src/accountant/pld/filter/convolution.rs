@@ -1,9 +1,9 @@
 //! Composes privacy-loss distributions on a grid by direct convolution, using only sums of products of non-negative
 //! numbers.
 //!
-//! Such a sum of n terms has a relative rounding error of at most `n u` (u is the unit roundoff), however small it is
-//! (Higham, "Accuracy and stability of numerical algorithms", 2002, section 3.1). Bounds therefore stay valid far into
-//! the tail, where a fast Fourier transform leaves numerical noise.
+//! Such a sum of n terms has a relative rounding error of at most `n u` (u is the unit roundoff), however small the sum
+//! is (Higham, "Accuracy and stability of numerical algorithms", 2002, section 3.1). Bounds therefore stay valid far
+//! into the tail, where a fast Fourier transform leaves numerical noise.
 
 use super::super::grid::LossGrid;
 use super::super::mechanism::Direction;
@@ -16,12 +16,13 @@ use crate::accountant::functions::{exp, exp_m1, ln, ln_1p, power_of_two_below};
 pub(super) struct GridResolution {
     /// Maximum number of grid points for one release. For any job, no distribution grows beyond twice this number.
     points: f64,
-    /// A sufficiently fine grid spacing, in standard deviations. Discretisation adds a sixth of the squared spacing to
-    /// the variance of each release's loss.
+    /// A sufficiently fine grid spacing, in standard deviations of the privacy loss. Discretisation adds a sixth of the
+    /// squared spacing to the variance of each release's loss.
     step: f64,
 }
 
-/// The resolution for prices, of which many are computed.
+/// The resolution for prices (the additive job costs that the parent module defines). It is coarse because many prices
+/// are computed.
 pub(super) const PRICE_RESOLUTION: GridResolution = GridResolution { points: 1024.0, step: 0.12 };
 
 /// The resolution for the epsilon of a whole job.
@@ -40,10 +41,11 @@ const TRUNCATION_SHARE: f64 = 0.01;
 /// highest-loss outputs, with a total probability of about `tail_mass`, count as infinite losses. `resolution` is
 /// [`PRICE_RESOLUTION`] or [`JOB_RESOLUTION`].
 ///
-/// For losses `l = ln(1-q + q exp(g))`, the release has the hockey-stick divergence `q G(g)`, where G is that of its
-/// noise without sampling (Balle, Barthe, Gaboardi, "Privacy amplification by subsampling", 2018, theorem 8). This
-/// curve is convex in `exp(l)`. The discretised distribution has the chords between the grid points instead, and so
-/// dominates it (Doroshenko and others, "Connect the dots", 2022).
+/// For losses `l = ln(1-q + q exp(g))`, the release has the hockey-stick divergence `q G(g)`, where q is the sampling
+/// rate, and g and G are the loss and the hockey-stick divergence of the same noise without sampling (Balle, Barthe,
+/// Gaboardi, "Privacy amplification by subsampling", 2018, theorem 8). This curve is convex in `exp(l)`. The curve of
+/// the discretised distribution consists of the chords between the grid points, and so lies on or above the exact curve
+/// (Doroshenko and others, "Connect the dots", 2022).
 pub(super) fn release_loss(
     noise: &SampledNoise,
     direction: Direction,
@@ -102,7 +104,8 @@ pub(super) fn release_loss(
 }
 
 /// Composes a loss distribution with itself for `times` releases. The result dominates the exact composition: mass is
-/// either moved towards higher loss, or split so that it is preserved under both datasets.
+/// either moved towards higher loss, or split between two grid points so that the total probability under each of the
+/// two neighbouring datasets is unchanged.
 pub(super) fn self_compose(
     single_release: &LossGrid,
     times: u32,

@@ -332,7 +332,8 @@ fn memory_and_time_follow_from_the_steps() {
     let (job, digits) = sample(DIGITS);
     let first_conv_outputs = 32 * 28 * 28;
     let second_conv_outputs = 64 * 14 * 14;
-    // The unfolded windows that the convolutions keep for their gradients count half.
+    // The convolutions keep their unfolded input windows for the backward pass. The estimate counts each value in these
+    // windows as half an activation.
     let windows = (28 * 28 * 9 + 14 * 14 * 32 * 9) / 2;
     let activation_count = 784
         + 3 * first_conv_outputs

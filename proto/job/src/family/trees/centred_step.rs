@@ -21,7 +21,8 @@ const WEAK_SIGNAL: f64 = 300.0;
 struct Tuning {
     /// Maximum standard deviation of the noise that a score accumulates over all rounds, when the signal is strong.
     max_noise: f64,
-    /// The signal-to-noise ratio below which `max_noise` is scaled down proportionally.
+    /// The signal-to-noise ratio from which the signal counts as strong. Below it, `max_noise` is multiplied by
+    /// `signal_to_noise / full_signal`.
     full_signal: f64,
     /// Maximum product of step size and curvature. With a momentum of 0.8, descent diverges once this product exceeds
     /// 18 divided by the largest eigenvalue of the features' second-moment matrix. Centring keeps that eigenvalue well
@@ -91,8 +92,8 @@ impl ForestGrower {
     }
 
     /// Accumulates each column's trend: the signed total of its threshold splits' gradient sums, in noise standard
-    /// deviations. A monotone effect gives all these sums the same sign, so the total reveals it much sooner than the
-    /// squared sums of `record_gains` do.
+    /// deviations. A monotone effect gives all these sums the same sign, so the total reveals the effect much sooner
+    /// than the squared sums of `record_gains` do.
     fn record_trends(&self, parameters: &mut [f32], sums: &[f64], noise: f64) {
         let (depth, outputs) = (self.shape.depth(), self.shape.outputs());
         let contrasts = LeafContrast::for_depth(depth);

@@ -15,7 +15,7 @@ use super::{SpecError, require};
 /// Maximum number of classes.
 pub const MAX_CLASSES: usize = 1000;
 
-/// Maximum bound of a count. All integers up to it are exact in f32.
+/// The largest allowed `max` of a count label. All integers up to it are exact in f32.
 const MAX_COUNT: f64 = 16_777_216.0;
 
 /// The label's column and its allowed values.
@@ -171,7 +171,7 @@ impl LabelSpec {
         if let Some(duration) = &self.duration {
             let problem = format!("{duration} is the label's own column");
             require(*duration != self.column, "data.label.duration", problem)?;
-            let problem = "a time to an event needs positive and negative";
+            let problem = "a time to an event needs a binary label: set `positive` (event) and `negative` (censored)";
             require(matches!(self.values, LabelValues::Binary { .. }), "data.label", problem)?;
         }
         let problem = format!("{} is the label's own column", self.column);
@@ -181,7 +181,7 @@ impl LabelSpec {
             LabelValues::Binary { positive, negative } if negative.as_ref() == Some(positive) => {
                 Err(SpecError::new("data.label", "positive and negative must differ"))
             }
-            // A one-versus-rest label treats an empty cell as missing, so it cannot be the positive value.
+            // A one-versus-rest label treats an empty cell as missing, so the positive value must not be empty.
             LabelValues::Binary { positive, negative: None } if positive.trim().is_empty() => {
                 Err(SpecError::new(
                     "data.label.positive",
