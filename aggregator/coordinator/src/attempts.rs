@@ -5,10 +5,10 @@
 //! dropout. The required number of rounds doubles with each failure, so a job on an unreliable network loses few
 //! attempts and then runs with noise calibrated for the minimum number of survivors.
 //!
-//! Where the plan charges privacy budget only once per round, a failed charged attempt is followed by an empty round,
-//! which leaves the model unchanged.
+//! Where the plan charges privacy budget only once per round, a round whose charged attempt fails is completed as an
+//! empty round, which leaves the model unchanged.
 //!
-//! Privacy does not depend on this choice: nodes check each attempt against the plan themselves.
+//! Privacy does not depend on the kind of attempt that is chosen: nodes check each attempt against the plan themselves.
 
 use serde::{Deserialize, Serialize};
 use tributary_job::{AttemptKind, AttemptPlan, Job, OperationPlan, PlanError};
@@ -31,7 +31,7 @@ pub struct AttemptPolicy {
     empty_rounds: u32,
     /// The number of consecutive empty rounds immediately before the current one.
     empty_in_a_row: u16,
-    /// Rounds without a dropout that were required after the last failure.
+    /// The value to which a dropout resets `calm_rounds_needed`. It doubles with each failed whole-cohort attempt.
     backoff: u32,
     /// The number of dropout-free rounds that are still required before the next whole-cohort attempt.
     calm_rounds_needed: u32,

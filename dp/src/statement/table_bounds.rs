@@ -2,7 +2,7 @@
 
 use super::PrivacyStatement;
 
-/// The limitation of such a job's guarantee. Statements on file are verified against this exact text.
+/// The limitation of such a job's guarantee. Stored privacy statements are verified against this exact text.
 pub const TABLE_BOUNDS_WARNING: &str = "The bounds, category values, classes and choice of columns of this job were read from a \
 table without noise. They are in the job and in the model, are not covered by epsilon, and can reveal single persons of that \
 table, such as the oldest one.";

@@ -1,5 +1,5 @@
-//! Attempts whose noise is calibrated for the whole cohort: no smaller sum can be unmasked, whatever the aggregator
-//! does.
+//! Attempts whose noise is calibrated for the whole cohort: no sum over fewer nodes can be unmasked, whatever the
+//! aggregator does.
 
 #![allow(clippy::unwrap_used, reason = "a test may stop")]
 

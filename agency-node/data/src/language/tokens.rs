@@ -14,7 +14,8 @@ use crate::language::token_file::{TextLayout, TokenizerFile};
 /// The value that fills a window after the end of its text.
 pub const PADDING: f32 = -1.0;
 
-/// Encodes an input-only token, which the model reads but never predicts, as an exact negative value.
+/// Encodes an input-only token, which the model reads but never predicts, as `-2 - token`, which is distinct from
+/// `PADDING` and exact in `f32`.
 pub fn input_only_token(token: u32) -> f32 {
     PADDING - 1.0 - token as f32
 }
@@ -151,7 +152,7 @@ pub(crate) fn windows(tokens: &[u32], context: usize, mut window: impl FnMut(&[f
 /// Builds windows for a masked language model: `context` positions followed by the mask token's ID.
 ///
 /// Each token is in exactly one window. The special tokens that the tokenizer puts around a text surround each window.
-/// They and the separators are input-only and never masked ([`input_only_token`]).
+/// These special tokens and the separators are input-only and never masked ([`input_only_token`]).
 #[derive(Debug)]
 pub(crate) struct MaskedWindows {
     context: usize,

@@ -45,7 +45,7 @@ impl Tree {
         builder.grow_subtree(records, builder.histogram(records), MAX_DEPTH)
     }
 
-    /// Adds the tree's prediction to each record's score `output`.
+    /// Adds the tree's prediction for each record to `scores[record * outputs + output]`.
     pub(super) fn add_to_scores(
         &self,
         bins: &Bins,

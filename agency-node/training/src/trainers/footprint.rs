@@ -18,7 +18,7 @@ const MAX_SAVED_ACTIVATION_BYTES: f64 = (4u64 << 30) as f64;
 const FOUR_BIT_BYTES: f64 = 0.5 + 4.0 / 64.0;
 
 /// Bytes per trainable parameter: its value and two copies of its gradient in f32, plus a privacy unit's gradient and
-/// the sum in f64.
+/// the sum over units, both in f64 (3 * 4 + 2 * 8).
 const BYTES_PER_TRAINED_VALUE: f64 = 28.0;
 
 /// Memory of one process of the transformers trainer.

@@ -1,4 +1,5 @@
-//! The `/sign-in` and `/sign-in/back` routes, which redirect to the provider and create a session on return.
+//! The `/sign-in` and `/sign-in/back` routes, which redirect to the OpenID Connect provider and create a session on
+//! return.
 //!
 //! A pending sign-in is stored only in a browser cookie, as `SECRET:ROLE:NEXT`. The state, nonce and PKCE verifier are
 //! hashes of the whole cookie, so a response matches no other cookie, and anonymous visitors cause no writes at the
@@ -83,8 +84,8 @@ pub async fn callback(
     let settings = organisation.sign_in.settings();
     let service = Actor::new(visitor.portal.identity.clone(), SERVICE);
     let user = people::sign_in_user(&visitor.portal.store, settings, &claims, role, &service).await;
-    // Even a refused sign-in can reveal that a user has lost groups, so end the jobs and studies that depended on
-    // them.
+    // Even a refused sign-in can reveal that a user has lost groups, so end the jobs and studies that depended on those
+    // groups.
     membership::end_lost_work(&visitor.portal.store, Some(settings), &service).await;
     let user = match user {
         Ok(user) => user,

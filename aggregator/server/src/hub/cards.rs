@@ -1,6 +1,6 @@
 //! Stores the datasets and dataset cards that each session advertises, for the catalogue.
 //!
-//! No job depends on these writes, so a failed one is retried on the next tick.
+//! A failed write stops no job. The write is retried on the next tick of the hub's periodic timer.
 
 use std::collections::HashMap;
 
@@ -65,7 +65,8 @@ impl Hub {
 
     /// Stores a dataset card if it is signed and matches the hash that the node advertised.
     pub(super) async fn handle_card(&mut self, agency: &str, card: Card) {
-        // Store the agency's pending limits first, so that a job drafted as soon as the card appears can find them.
+        // Store any unsaved policy limits of the agency first, so that a job drafted as soon as the card appears can
+        // find them.
         self.write_limits(agency).await;
         let dataset = card.dataset.clone();
         match self.verify_and_store_card(agency, card).await {

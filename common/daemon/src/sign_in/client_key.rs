@@ -22,8 +22,8 @@ pub const ASSERTION_TYPE: &str = "urn:ietf:params:oauth:client-assertion-type:jw
 /// How long an assertion is valid, in seconds. Login.gov asks for about five minutes.
 const ASSERTION_SECONDS: i64 = 300;
 
-/// The client's private key. Signing does not use `jsonwebtoken`, because it reads RSA keys only as PKCS #1, and
-/// OpenSSL writes PKCS #8.
+/// The client's private key. Signing does not use `jsonwebtoken`, because that crate reads RSA keys only as PKCS #1,
+/// and OpenSSL writes PKCS #8.
 pub enum ClientKey {
     Rsa(RsaKeyPair),
     /// An ECDSA key pair and its JWT `alg` name.

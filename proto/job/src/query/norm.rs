@@ -2,13 +2,14 @@
 //! query's tables of sums, and `records` is the limit on rows per person.
 //!
 //! **A row** falls into one cell of each table whose conditions it meets. There it adds 1 if rows are counted and, for
-//! each column list, either its products (each in `[-1, 1]`) or 1 to the missing count. Tables with mutually exclusive
-//! conditions never share a row, so the squared norm is the largest total over tables that one row can reach at once
-//! (`overlap.rs`).
+//! each of the table's `moments`, either the products of the row's scaled values (each in `[-1, 1]`) or, if a value is
+//! missing, 1 to the missing count. Tables with mutually exclusive conditions never share a row, so the squared norm is
+//! the largest total over tables that one row can reach at once (`overlap.rs`).
 //!
-//! **A person** may have arbitrary rows. Each table independently takes up to `records` of them, at worst all in one
-//! cell, which gives `records` times a row's norm. Exclusive conditions do not help, because different rows can reach
-//! different tables. In a person count, each person adds 1 to at most `records` cells, and to no more cells than exist.
+//! **A person** may have arbitrary rows. Each table independently takes up to `records` of the person's rows, at worst
+//! all in one cell, which gives `records` times a row's norm. Exclusive conditions do not help, because different rows
+//! can reach different tables. In a person count, each person adds 1 to at most `records` cells, and to no more cells
+//! than exist.
 //!
 //! If the query also has sums over rows, person counts are scaled up. Otherwise the noise that hides a person's many
 //! rows would swamp a count that the person changes by only 1.
@@ -73,7 +74,8 @@ impl QuerySpec {
         (sum(true), sum(false))
     }
 
-    /// Returns a person's weight in person counts: the largest that raises the squared norm by at most a quarter.
+    /// Returns a person's weight in person counts: the largest `w` with `w^2 * persons <= rows / 4`, clamped to
+    /// `1..=MAX_PERSON_WEIGHT`. `persons` and `rows` are the two results of `squared_norm_parts`.
     fn person_weight(&self, version: Version) -> u32 {
         let bounded = self.person.as_ref().filter(|person| person.records < u32::MAX);
         let Some(person) = bounded.filter(|_| version.has_tight_query_sensitivity()) else {

@@ -41,7 +41,8 @@ pub(super) fn person_positions(
 
 /// Holds out a tenth of each dataset's rows, or all rows of a tenth of the people, as identified by the job or by
 /// `positions`. Adjacent rows are often similar (the flights of one day, for example), so holding out single rows would
-/// favour models that memorise. Model selection therefore uses contiguous blocks.
+/// favour models that memorise. With `BaselineModels::Best`, which chooses among models, a split by rows therefore
+/// holds out contiguous blocks.
 pub(super) fn split(
     data: &[&Dataset],
     positions: Option<&[Vec<f64>]>,

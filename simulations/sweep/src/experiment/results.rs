@@ -85,7 +85,8 @@ pub struct Run {
     /// Fraction of the triggered records that are predicted as the backdoor's target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backdoor_success: Option<f64>,
-    /// Metrics without per-agency logit offsets. Only the inventory benchmark records them.
+    /// Metrics without per-agency logit offsets (a constant that each agency fits on its training rows and adds to the
+    /// model's logits). Only the inventory benchmark records these metrics.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quality: Option<Quality>,
     /// Like `quality`, but with per-agency logit offsets. Absent if each agency has its own model.
@@ -256,8 +257,7 @@ pub fn figures(rows: &[Row]) -> Vec<Figure> {
     FIGURES.into_iter().filter(has).collect()
 }
 
-/// Renders a Markdown table for each experiment, and a per-agency table if the agencies have their own held-out
-/// records.
+/// Renders a Markdown table for each sweep, and a per-agency table if the agencies have their own held-out records.
 pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
     let mut out = String::new();
     for rows in rows.chunk_by(|a, b| a.problem == b.problem) {

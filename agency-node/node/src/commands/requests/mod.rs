@@ -35,7 +35,7 @@ pub enum Requests {
     List {
         #[command(flatten)]
         dir: DataDirArg,
-        /// Include those that have ended.
+        /// Include jobs and studies that have ended.
         #[arg(long)]
         all: bool,
         /// Print JSON.
@@ -53,16 +53,17 @@ pub enum Requests {
         #[arg(long)]
         json: bool,
     },
-    /// Approve a job with a data steward's key. The approval covers only this job and this version of the dataset,
-    /// until it expires.
+    /// Approve a job with a data steward's key. The approval covers only this job and this version of the dataset, and
+    /// is valid for the time set by --expires.
     ///
     /// A pending job is accepted within a second. The policy still applies and may refuse an approved job. An invalid
     /// approval is not stored.
     ///
-    /// Approving a study authorises all its jobs within its bounds until it ends. Jobs with a custom network are
-    /// covered only with --own-networks.
+    /// Approving a study authorises every job of the study that stays within the study's limits, until the study ends.
+    /// Jobs with a custom network are covered only with --own-networks.
     ///
-    /// Approving a project makes this agency join it with one dataset, but does not authorise any job.
+    /// Approving a project makes this agency join the project with the dataset that the request names, but does not
+    /// authorise any job.
     Approve {
         #[command(flatten)]
         dir: DataDirArg,
@@ -247,7 +248,7 @@ pub(crate) struct RequestStatus {
     pub(crate) name: String,
     /// The requested dataset.
     pub(crate) dataset: String,
-    /// The time of the first offer, in RFC 3339 format.
+    /// The time at which this node first received the request, in RFC 3339 format.
     pub(crate) first_seen: String,
     /// The status, such as `waits` (pending), `approved`, `denied` or `over` (ended). These values appear in JSON
     /// output.

@@ -104,7 +104,7 @@ async fn show(
     let editor =
         html! { (mark_invalid(problem_of(field_error, "job"), &text.text_area(18))) (scope) };
     let main = html! {
-        p { "You see the cost before anything is submitted. Without a file, " a href=(FORM) { "use the form" } "." }
+        p { "You see the privacy cost before anything is submitted. Without a file, " a href=(FORM) { "use the form" } "." }
         (upload::form(&action, token, &file_field(problem_of(field_error, "file")), "Upload"))
         @if !job.toml.is_empty() { (upload::form(&action, token, &editor, "Preview cost")) }
         (outcome)
@@ -115,7 +115,7 @@ async fn show(
 
 fn file_field(problem: Option<&str>) -> Markup {
     let about = format!(
-        "A .toml file of at most {}, as the command line submits it.",
+        "A .toml file of at most {}, in the same format as job files for the command line.",
         upload::format_size_limit()
     );
     let field = html! {

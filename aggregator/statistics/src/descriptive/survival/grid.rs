@@ -14,8 +14,8 @@ const MAX_DEFAULT_SUMS: usize = 250_000;
 /// The options that choose the intervals.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct GridArgs {
-    /// The width of each time interval. [default: a round width that gives up to 40 intervals; without noise, a very
-    /// small width]
+    /// The width of each time interval. [default: 1, 2 or 5 times a power of ten, giving up to 40 intervals; without
+    /// noise, a very small width]
     #[arg(long, value_name = "WIDTH", conflicts_with_all = ["intervals", "breaks"])]
     every: Option<f64>,
     /// The number of equal time intervals. More intervals mean more noise.
@@ -86,7 +86,7 @@ impl GridArgs {
         let ratio = round_float_error(end / width);
         ensure!(
             ratio <= limit as f64,
-            "there would be too many intervals up to {time} = {end}: the limit is {limit}; choose wider ones, or an earlier --until"
+            "there would be too many intervals up to {time} = {end}: the limit is {limit}; choose wider intervals, or an earlier --until"
         );
         let count = ratio.ceil() as u32;
         if self.until.is_none() || ratio.fract() == 0.0 {
