@@ -109,7 +109,8 @@ fn local_base_model_is_fine_tuned_and_generates_text() {
         let run = ["run", "scenario.toml", "--out", out, "--no-comparisons", "--progress", "json"];
         let run = simulate(folder, &run);
         output_text(&run);
-        // Progress is reported for the final evaluation, and the replay does not repeat it.
+        // Progress is reported for the final evaluation, and replaying the run's evidence does not repeat that
+        // evaluation.
         let stderr = String::from_utf8_lossy(&run.stderr);
         assert!(stderr.contains("the model after round 20: 24 of 24 test records"), "{stderr}");
         assert!(

@@ -1,4 +1,5 @@
-//! Times a LoRA training step on a pretrained decoder with and without per-record clipping, and prints one JSON object.
+//! Times a LoRA training step on a pretrained decoder, with and without per-record clipping, and prints one JSON
+//! object.
 //!
 //! ```sh
 //! cargo run --release -p tributary-torch --example tune_step -- FOLDER [RECORDS [TOKENS [REPEATS]]]

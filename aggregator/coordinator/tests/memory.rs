@@ -31,7 +31,8 @@ fn peak_memory_of_a_round_is_the_sum_plus_a_few_chunks() {
         f.nodes[i].hold = None;
         assert!(f.send_held_message(i));
     }
-    // All chunks of the last node have arrived, and must be subtracted from the sum again.
+    // All chunks of the last node have arrived, but it disconnects before sending `MaskedDone`. Its chunks must
+    // therefore be subtracted from the sum.
     assert!(!f.nodes[4].held.is_empty());
     f.disconnect(4);
     f.advance_clock(TIMEOUTS.train);

@@ -1,7 +1,8 @@
 //! Merges the category lists of several agencies' dataset cards or tables.
 //!
-//! `male`, `Male` and `MALE` are one value, as are `1`, `01` and `1.0`, unless the lists themselves distinguish them. A
-//! list that merely spells the same values differently adds no values to the result.
+//! `male`, `Male` and `MALE` are one value, as are `1`, `01` and `1.0`, unless the lists distinguish them by listing
+//! several spellings side by side (see `are_distinct`). A list that merely spells the same values differently adds no
+//! values to the result.
 
 use std::collections::HashMap;
 
@@ -47,8 +48,8 @@ impl<'a> ValueSpellings<'a> {
     }
 }
 
-/// Returns a list's false and true values, if they are unambiguous. `all_boolean` means that no list has other values,
-/// in which case 1 is true even if no agency has a 0.
+/// Returns a list's false and true values, if they are unambiguous. `all_boolean` means that every value in every list
+/// parses as a boolean, in which case 1 is true even if no agency has a 0.
 fn find_booleans<'a>(list: &[&'a str], all_boolean: bool) -> [Option<&'a str>; 2] {
     let is_pair = list.len() == 2;
     // `y` and `n` together are boolean even if the list has up to two other values, such as `unknown`. Both letters are

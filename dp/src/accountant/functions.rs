@@ -2,16 +2,17 @@
 //! processor.
 //!
 //! Math libraries differ in the last bit between machines. Values on which all parties must agree exactly, such as a
-//! job's noise, must not depend on that, so loss distributions use these functions. They are accurate to a few units in
-//! the last place.
+//! job's noise, must not depend on the machine, so the code for privacy loss distributions uses these functions. The
+//! functions are accurate to a few units in the last place.
 
 use std::f64::consts::{LN_2, LOG2_E, SQRT_2};
 
-/// `ln 2` split into two parts. The first has enough trailing zero bits that its multiples up to 2^20 are exact.
+/// `ln 2` split into two parts. The first has enough trailing zero bits that its product with any integer up to 2^20 is
+/// exact.
 const LN_2_HIGH: f64 = 6.931_471_803_691_238e-1;
 const LN_2_LOW: f64 = 1.908_214_929_270_587_7e-10;
 
-/// `1 / n!` from n = 14 down to 2. Later terms of the series are below 1e-19 times its first term.
+/// `1 / n!` from n = 14 down to 2. Later terms of the Taylor series of `e^r - 1` are below 1e-19 times its first term.
 const INVERSE_FACTORIALS: [f64; 13] = [
     1.0 / 87_178_291_200.0,
     1.0 / 6_227_020_800.0,

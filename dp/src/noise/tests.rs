@@ -1,11 +1,12 @@
 //! Goodness-of-fit tests of the discrete Gaussian sampler, with negative controls, and tests of the two-level
-//! construction `x1 + k x2`. Seeds are fixed, so these tests cannot be flaky.
+//! construction `x1 + k x2`, which combines two narrower samples with an integer stride `k`. Seeds are fixed, so these
+//! tests cannot be flaky.
 
 use super::*;
 use crate::rng::SecretRng;
 
 /// Chi-square statistic of `n` samples against the discrete Gaussian with parameter `sigma`, in about fifty bins and
-/// the two tails, as the z-score `(statistic - k) / sqrt(2 k)` for `k` degrees of freedom.
+/// the two tails, as the z-score `(statistic - d) / sqrt(2 d)` for `d` degrees of freedom.
 fn chi_square_z_score(sampler: &DiscreteGaussian, sigma: f64, n: usize, seed: u8) -> f64 {
     let mut rng = SecretRng::danger_deterministic([seed; 32]);
     let width = ((sigma / 8.0).floor() as i64).max(1);
@@ -125,8 +126,8 @@ fn log_ratio(s: f64, k: i64) -> f64 {
 
 #[test]
 fn two_level_sum_is_gaussian_only_under_the_smoothing_condition() {
-    // With the table's sigma s, let `v = s^2 / (1 + k^2)`. At `v = 2.13^2`, the deviation from the discrete Gaussian
-    // is below the resolution of f64.
+    // With `s` as the sigma of `x1` and `x2`, let `v = s^2 / (1 + k^2)`. At `v = 2.13^2`, the deviation from the
+    // discrete Gaussian is below the resolution of f64.
     for k in [2, 5, 20] {
         let root = ((1 + k * k) as f64).sqrt();
         assert!(log_ratio(2.13 * root, k) < 1e-12, "k {k}");

@@ -1,7 +1,8 @@
-//! Turns the evidence of a run into its results folder ([`finish`]), and verifies runs and signed releases.
+//! Turns the evidence of a run (its manifest, job log and sums) into its results folder ([`finish`]), and verifies runs
+//! and signed releases.
 //!
 //! This crate works on evidence alone and treats simulated and real runs alike. Loops over records or parameters belong
-//! in `tributary-analysis`: this crate is compiled with little optimisation.
+//! in `tributary-analysis`, because `tributary-results` is compiled with little optimisation.
 
 pub mod card;
 pub mod finish;

@@ -345,7 +345,7 @@ sampling_rate = 0.3
 [evaluation]
 "#;
 
-/// Costs are standardised, so always predicting the mean has an error of 1.
+/// Costs are standardised, so always predicting the mean has a mean squared error of 1.
 #[test]
 fn regression_network_learns_in_every_mode() {
     if !trainers::trainer_is_built() {
@@ -373,7 +373,8 @@ fn regression_network_learns_in_every_mode() {
         assert_eq!((summary.test_auc, summary.test_accuracy), (None, None));
         assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{case}");
         if !job.privacy.mode.is_private() {
-            // The agencies' held-out records give the same error, and a regression has no accuracy.
+            // The agencies' held-out records give about the same error as the test table. For a regression, `log_loss`
+            // holds the mean squared error, and there is no accuracy.
             let held_out = summary.held_out.as_ref().unwrap();
             assert!((held_out.log_loss - error.federated).abs() < 0.05, "{case}: {held_out:?}");
             assert_eq!(held_out.accuracy, None);

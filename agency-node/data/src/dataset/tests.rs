@@ -147,7 +147,8 @@ fn a_persons_rows_stay_together_and_count_as_one_in_the_statistics() {
     // With a clip norm that never applies, the result is the plain sum.
     let all = data.statistics_contribution_of_persons(&[0, 1, 2], 1e6).unwrap();
     assert_eq!(all, data.statistics_contribution(&[0, 1, 2, 3]));
-    // Only eve: two records of (1, 1, 1), clipped to norm 1.
+    // Each of eve's two records adds (count, value, squared value) = (1, 1, 1) for column `a`. Their sum is clipped to
+    // norm 1.
     let eve = data.statistics_contribution_of_persons(&[0], 1.0).unwrap();
     let inverse_sqrt_3 = 1.0 / 3f64.sqrt();
     for (found, expected) in

@@ -18,6 +18,7 @@ fn text(values: &[&str]) -> Column {
     Column::Text { values: values.iter().map(|value| (*value).to_owned()).collect() }
 }
 
+/// Requests sums of products. Each product holds the powers of the columns: `[2, 0]` is the first column's square.
 pub(super) fn moments(columns: &[&str], products: &[[u8; 2]]) -> Moments {
     let columns = columns.iter().map(|column| (*column).to_owned()).collect();
     Moments { columns, products: products.to_vec() }
@@ -60,7 +61,7 @@ pub(super) fn sums_with_key(spec: &QuerySpec, rows: &[&str], key: u64) -> Vec<i6
     // A query without a per-person bound fails validation.
     let is_bounded = spec.person.as_ref().is_none_or(|person| person.records < u32::MAX);
     assert_eq!(spec.validate().is_ok(), is_bounded);
-    // The extra column `end` prevents rows of only separators, which would be skipped.
+    // The extra column `end` is never empty, because the reader would skip a row that consists only of separators.
     let lines = rows.iter().map(|row| format!("{row},.\n"));
     let text = format!("who,port,x,y,end\n{}", lines.collect::<String>());
     let mut table = CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();
@@ -217,7 +218,7 @@ fn row_level_sensitivity_bound_holds_and_is_tight() {
     };
     let not = |filter| Filter::Not(Box::new(filter));
     let missing = Filter::Missing { column: "x".into() };
-    // A row matches at most one of the first two filters and at most one of the others.
+    // A row matches at most one of the two filters on `y` and at most one of the three on `x`.
     for filter in [above("y"), not(above("y")), above("x"), not(above("x")), missing] {
         spec.tables.push(Tally { filter: Some(filter), ..row_count_tally() });
     }

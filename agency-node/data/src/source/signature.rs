@@ -42,7 +42,7 @@ const UNSUPPORTED: [(&[u8], &str); 19] = [
     ),
     (
         b"\0\0\0\0\0\0\0\0\0\0\0\0\xc2\xea\x81\x63",
-        "a SAS format catalog (.sas7bcat), which holds value labels and no table: name the .sas7bdat file",
+        "a SAS format catalog (.sas7bcat), which holds value labels and no table: use the .sas7bdat file instead",
     ),
     (b"\xfd7zXZ\0", "compressed with xz, or an R file: unpack it, or write the table as CSV"),
     (b"\x28\xb5\x2f\xfd", "compressed with Zstandard: unpack it"),

@@ -20,7 +20,7 @@ const ROWS: i64 = 300;
 /// The cells of a column, in the type that it has in the file.
 enum Cells {
     Whole(Vec<i64>),
-    /// NaN is missing.
+    /// NaN marks a missing value.
     Decimal(Vec<f64>),
     Text(Vec<String>),
     /// Microseconds since 1970.
@@ -342,7 +342,8 @@ fn schema_change_in_one_file_leaves_the_folder_readable() {
     }
 }
 
-/// Spark and DuckDB omit a column from a day's file if none of its records has a value.
+/// When Spark and DuckDB write one file per day, they omit a column from a file in which no record has a value for that
+/// column.
 #[test]
 fn file_without_a_column_leaves_the_folder_readable() {
     let folder = tempfile::tempdir().unwrap();

@@ -16,10 +16,9 @@ use tributary_training::trainer::MAX_CACHE_BYTES;
 
 use super::Policy;
 
-/// Peak bytes in memory per coordinate of a round's vector: parameters and
-/// momentum of the state and of the next one (16), the clipped sum in f64 (8), the drawn noise (8), the
-/// rounded vector (8), the masked one (4), the published sum (4), the encoded state and its copy on the
-/// way to disk (16).
+/// Peak bytes in memory per coordinate of a round's vector: parameters and momentum of the current and the next model
+/// state (16), the clipped sum in f64 (8), the drawn noise (8), the rounded vector (8), the masked one (4), the
+/// published sum (4), the encoded state and its copy on the way to disk (16).
 const BYTES_PER_COORDINATE: u64 = 64;
 
 /// Bytes per table cell in memory: 4 bytes, doubled for the temporary copy while the table is read.
@@ -48,19 +47,19 @@ const MEMORY_PER_EXTRA_VECTOR: u64 = 16;
 /// Bytes on disk per parameter for each additional state vector, which is also stored three times.
 const DISK_PER_EXTRA_VECTOR: u64 = 3 * 4;
 
-/// Additional bytes on disk per parameter with SCAFFOLD: the shared control variate, this agency's variate and its
-/// pending update take 4 bytes each, and are stored three times.
+/// Additional bytes on disk per parameter with SCAFFOLD: the shared control variate, this agency's variate and the
+/// pending update of this agency's variate take 4 bytes each, and are stored three times.
 const DISK_PER_SCAFFOLD_PARAMETER: u64 = 3 * 12;
 
-/// Additional bytes in memory per parameter with SCAFFOLD: the three variates, a copy of each for writing, and the step
-/// correction in f64.
+/// Additional bytes in memory per parameter with SCAFFOLD: the same three vectors as on disk, a copy of each for
+/// writing, and the step correction in f64.
 const MEMORY_PER_SCAFFOLD_PARAMETER: u64 = 40;
 
 /// Bytes per text column for the cache of distinct values while a query is computed.
 const TEXT_CACHE_BYTES: u64 = 4 << 20;
 
 /// Bytes per person while a query is computed: an entry in a hash table that is less than half full after growing, plus
-/// the smaller table that it replaces.
+/// an entry in the old, smaller table, which is still allocated during the growth.
 const BYTES_PER_PERSON: u64 = 120;
 
 /// Bytes for each value that a query retains per row: 8 bytes, doubled for the spare capacity of a growing list.
@@ -74,8 +73,8 @@ const SLOTS_PER_ROW: u64 = 4;
 pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
     let (spec, plan) = (job.spec(), job.plan());
     if let Some(query) = &spec.query {
-        // An analysis keeps the sum of every round, as integers and as real numbers (8 bytes each), in two states at a
-        // time.
+        // An analysis keeps the sum of every round, as integers and as real numbers (8 bytes each), in both the current
+        // and the next state.
         let retained_bytes = if plan.is_analysis { 32 * u64::from(plan.rounds) } else { 0 };
         let sum_bytes =
             u64::from(plan.main().vector_len).saturating_mul(BYTES_PER_COORDINATE + retained_bytes);
@@ -113,8 +112,8 @@ pub fn peak_memory_mib(job: &Job, policy: &Policy) -> u64 {
 
 /// Estimates the single-core seconds of one training round at a node with `declared_records` records. Returns `None`
 /// unless the model is a custom network, because operations are counted only for those. The backward pass costs twice
-/// as much as the forward pass. Frozen layers are computed once per record, so the estimate is for the first rounds,
-/// which are the slowest.
+/// as much as the forward pass. The outputs of frozen layers are computed when a record is first used and are then
+/// cached, so the estimate is for the first rounds, which are the slowest.
 pub fn seconds_per_round(job: &Job, declared_records: u64) -> Option<f64> {
     let spec = job.spec();
     let network = spec.model.family().custom_network()?;

@@ -69,7 +69,7 @@ pub enum KeyFileError {
         path: String,
     },
     /// Decryption failed.
-    #[error("{path} cannot be decrypted with this passphrase, or it was changed")]
+    #[error("{path} cannot be decrypted with this passphrase, or the file was modified")]
     Passphrase {
         /// The file.
         path: String,

@@ -2,15 +2,16 @@
 //! hardware or data.
 //!
 //! Either one backward pass yields the separate gradients of a whole microbatch, or each record gets an ordinary pass
-//! of its own, as is done for privacy units with several records.
+//! of its own, in the same way as a privacy unit with several records gets one pass of its own.
 
 use std::collections::BTreeMap;
 
 use tributary_job::family::graph::{Graph, Step};
 
 /// Each record gets its own backward pass if the parameter count divided by the microbatch size reaches this threshold.
-/// A large network gains less from batching than it loses by separating the gradients. With 32 rows, one shared pass
-/// took a third as long as separate passes at 158,000 parameters, and nearly twice as long at 11 million.
+/// A large network gains less from batching than it loses by separating the gradients. With a microbatch of 32 records,
+/// one shared pass took a third as long as separate passes at 158,000 parameters, and nearly twice as long at 11
+/// million.
 const PARAMETERS_PER_ROW: u64 = 1 << 16;
 
 /// Returns whether each record needs its own backward pass.

@@ -1,7 +1,8 @@
 //! The first layer during gradient descent on mostly zero inputs, such as one-hot categories and image margins.
 //!
-//! Weights are stored by input, and those of a zero input are neither read nor updated. All other products are added in
-//! the order of the dense kernels, so results are bit-identical while all values are finite.
+//! Each input has one row of weights. If the input is zero, its weights are neither read nor updated. All other
+//! products are added in the order of the dense kernels, so results are bit-identical to the dense results as long as
+//! all values are finite.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};
@@ -16,7 +17,7 @@ pub(super) struct SparseLayer {
     weights: Vec<Lanes<f32>>,
     /// Cached initial weights, valid until the initial parameters change.
     initial_weights: Vec<Lanes<f32>>,
-    /// Number of panels per row, each of sixteen outputs.
+    /// Number of panels per row of `weights`. A panel is a block of sixteen outputs.
     width: usize,
     /// The inputs of the current batch.
     pub(super) inputs: SparseRows,
@@ -45,7 +46,7 @@ impl SparseLayer {
 
     /// Writes the current weights as `[outputs, inputs]`.
     pub(super) fn write_weights(&self, weights: &mut [f32], inputs: usize) {
-        /// Rows that stay in the cache while their columns are read.
+        /// Number of weight rows that are transposed at a time, few enough to stay in the CPU cache.
         const BLOCK: usize = 32;
         let (width, outputs) = (self.width, weights.len() / inputs);
         for first in (0..inputs).step_by(BLOCK) {
@@ -68,7 +69,8 @@ impl SparseLayer {
         Arch::new().dispatch(KernelLoop { inputs, width: *width, kernel });
     }
 
-    /// Adds the outer products of the inputs and the scaled output gradients, `[records, outputs]`, to the weights.
+    /// Adds the outer products of the inputs and `deltas` to the weights. `deltas`, `[records, outputs]`, holds the
+    /// output gradients scaled by `-learning_rate / records`.
     pub(super) fn step(&mut self, deltas: &Panels<f32>) {
         let Self { weights, width, inputs, .. } = self;
         let kernel = Step { weights, width: *width, deltas };

@@ -111,7 +111,7 @@ async fn change_members(
         if !groups.is_empty() {
             return Err(OperationError::Refused(format!(
                 "{non_member} is in {name} through {}: remove them from that group at the identity provider, remove the \
-                 group here, or run `aggregator role revoke {non_member}`",
+                 group from the project, or run `aggregator role revoke {non_member}`",
                 groups.join(", ")
             )));
         }
@@ -125,8 +125,9 @@ async fn change_members(
     let leaving = MembershipChange { before: &before, after: &all };
     // This text follows "cancelled by" in each job's end reason.
     let cancelled_by = format!("its submitter's leaving project {name}");
-    // End the removed members' jobs and studies before storing the new member list: once they are off the list, an
-    // interrupted removal cannot be repeated. End them again afterwards, to cover work submitted in between.
+    // End the removed members' jobs and studies before storing the new member list: once the members are off the list,
+    // an interrupted removal cannot be repeated. End their jobs and studies again afterwards, to cover work submitted
+    // in between.
     let mut ended = end_work(store, name, Some(&leaving), &cancelled_by, actor).await?;
     store.change_members(name, &added, &removed).await?;
     let ended_after_change = end_work(store, name, Some(&leaving), &cancelled_by, actor).await?;
@@ -182,7 +183,7 @@ async fn unknown_members_note(
         members.iter().filter(|m| !is_known(m)).map(String::as_str).collect();
     Ok((!unknown_members.is_empty()).then(|| {
         format!(
-            "note: no user has access yet as {}; membership starts when access is granted",
+            "note: no user has access yet as {}; membership starts when the user is granted access to the aggregator",
             unknown_members.join(", ")
         )
     }))

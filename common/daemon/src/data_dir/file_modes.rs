@@ -29,8 +29,8 @@ pub fn create_private_dir(dir: &Path) -> anyhow::Result<()> {
         .with_context(|| format!("creating {}", dir.display()))
 }
 
-/// Returns a warning if other users can read or modify a key. Such a key is still used, because another program may
-/// control its mode.
+/// Returns a warning if other users can read or modify a key file. Such a key is still used, because another program
+/// may control the file's permissions.
 pub fn exposed_key_warning(path: &Path) -> Option<String> {
     let error = tributary_files::read_secret(path).err()?;
     matches!(error, tributary_files::FileError::Exposed { .. }).then(|| error.to_string())
@@ -55,7 +55,7 @@ pub fn list_permissions(
     {
         use std::os::unix::fs::{MetadataExt, PermissionsExt};
         let owner = dir.metadata().with_context(error_context)?.uid();
-        // Skip files that have disappeared: SQLite removes its side files when the last connection closes.
+        // Skip files that have disappeared: SQLite removes its `-wal` and `-shm` files when the last connection closes.
         let found = paths.into_iter().filter_map(|path| {
             let metadata = path.metadata().ok()?;
             let (mode, user) = (metadata.permissions().mode() & 0o777, metadata.uid());

@@ -73,8 +73,9 @@ pub(super) struct GroupReader<'a> {
 
 impl<'a> GroupReader<'a> {
     pub(super) fn new(factors: &'a [Factor], context: &Context) -> Result<Self, AnalysisError> {
-        // `MAX_GROUPS` does not limit factors with one level. Their number must be limited too: `group` stops at the
-        // first factor that a row does not match, so a long list would make the running time depend on the data.
+        // `MAX_GROUPS` does not limit the number of factors, because a factor with one level adds no groups. That
+        // number needs its own limit: `group` stops at the first factor that a row does not match, so a long list would
+        // make the running time depend on the data.
         if factors.len() > MAX_FACTORS {
             return Err(AnalysisError(format!("group by at most {MAX_FACTORS} columns")));
         }
@@ -89,7 +90,7 @@ impl<'a> GroupReader<'a> {
         Ok(Self { factors, count })
     }
 
-    /// Returns the row's group, or `None` if one of its cells is missing or not listed.
+    /// Returns the row's group, or `None` if the row's cell for any factor is missing or not listed.
     pub(super) fn group(&self, row: &[f64]) -> Option<usize> {
         self.factors
             .iter()

@@ -15,14 +15,15 @@ pub struct Base {
     pub revision: Option<String>,
     /// Its licence, as its own card states it.
     pub licence: Option<String>,
-    /// The prompt template used in training, with columns or roles in braces.
+    /// The prompt template used in training, with placeholders in braces: column names, or `{user}` for the user's
+    /// message in a conversation.
     pub prompt: Option<String>,
     /// The terminator appended to each answer or text, if the job sets one.
     pub end: Option<String>,
 }
 
 impl Base {
-    /// Returns `None` if the job has no base model or its manifest version is below 13.
+    /// Returns `None` if the job has no base model or the job's manifest version is below 13.
     pub(super) fn from_job(job: &Job) -> Option<Self> {
         if job.manifest().version < Version::THIRTEEN.number() {
             return None;

@@ -25,7 +25,7 @@ use crate::error::SimulationError;
 use crate::evidence::Evidence;
 use crate::{parallel, trainers};
 
-/// The name by which filters in `SIMULATE_LOG` select this module. It does not follow the module path.
+/// The name by which filters in `SIMULATE_LOG` select this module. It differs from the module path.
 const LOG_TARGET: &str = "tributary_simulations::federation::protocol";
 
 /// Timeouts in virtual milliseconds. A crashed node is detected immediately, so the timeouts serve only to end a job
@@ -169,8 +169,8 @@ impl Federation {
         }
         self.apply_effects(on_round)?;
         if !self.nodes.iter().any(VirtualNode::has_frames) {
-            // No frames are pending, so advance the clock. A tick spent waiting for crashed agencies counts as a round
-            // towards their scheduled restart. A tick in the pause before a retry does not.
+            // No frames are pending, so advance the clock. A tick spent waiting for crashed agencies brings their
+            // restart, which is scheduled in rounds, one round closer. A tick in the pause before a retry does not.
             let progress = self.coordinator.progress();
             let present = self.nodes.len().saturating_sub(progress.missing.len());
             let needed = usize::from(self.coordinator.job().plan().thresholds.u_min);

@@ -1,10 +1,10 @@
 //! The privacy calculator. Given three of epsilon, noise multiplier, sampling rate and rounds, it computes the fourth.
-//! For a federation it adds epsilon against the four adversaries, and the lane width (bits per vector element) in the
-//! default *wide* encoding and in the coarser *compact* encodings.
+//! For a federation it also reports epsilon against each of the four adversaries in `Adversary::ALL`, and the lane
+//! width (bits per vector element) in the default *wide* encoding and in the coarser *compact* encodings.
 //!
 //! It uses no job, file or data. Bounds come from the Renyi accountant, except that a federation's noise for a target
-//! epsilon is calibrated as for a job. The numerical estimates of epsilon are informative and never charged to a
-//! budget.
+//! epsilon is calibrated with privacy loss distributions, as for a job. The numerical estimates of epsilon are for
+//! information only and never charged to a budget.
 
 mod table;
 mod text;
@@ -21,7 +21,7 @@ use tributary_federation::error::SimulationError;
 
 /// Assumed maximum number of privacy units in a node's batch, which determines the lane width.
 const ASSUMED_UNITS: u64 = 10_000;
-/// Assumed floating-point error of a node's sum, as in a job.
+/// Assumed floating-point error of a node's sum, as a fraction of the clip norm. Jobs assume the same.
 const FLOAT_ERROR: f64 = 1e-6;
 
 /// The kind of release that is accounted.
@@ -51,7 +51,7 @@ pub struct Federation {
     pub nodes: u16,
     /// Minimum number of survivors whose sum is unmasked.
     pub min_survivors: u16,
-    /// Colluding nodes tolerated; at least one is assumed.
+    /// Number of nodes that may collude with the aggregator; 0 is treated as 1.
     pub colluders: u16,
     /// Number of model parameters.
     pub dimension: usize,
@@ -93,7 +93,7 @@ pub struct AdversaryBound {
     pub honest_shares: u16,
     /// Upper bound on epsilon; absent if no guarantee against this adversary can be computed.
     pub epsilon_bound: Option<f64>,
-    /// Numerical estimate.
+    /// Numerical estimate of epsilon; absent if it cannot be computed.
     pub epsilon_estimate: Option<f64>,
 }
 
@@ -106,7 +106,7 @@ pub struct Encoding {
     pub bits: u8,
     /// Packed size of one node's vector per round, in bytes.
     pub vector_bytes: u64,
-    /// Noise relative to an encoding without rounding.
+    /// The noise's standard deviation divided by that of an encoding without rounding.
     pub relative_noise: f64,
 }
 

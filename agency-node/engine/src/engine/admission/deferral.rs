@@ -43,7 +43,8 @@ pub(crate) struct Deferral {
 pub(crate) struct UnreadableVersion {
     pub(crate) version: String,
     pub(crate) retry_delay: Duration,
-    /// Time of the next retry. The delay starts at the first check after the failure, because reading may take long.
+    /// Time of the next retry. It is `None` until the engine first checks whether a retry is due. `retry_delay` starts
+    /// at that check, because the failed read may itself have taken longer than the delay.
     pub(crate) retry_at: Option<OffsetDateTime>,
 }
 
@@ -57,8 +58,8 @@ impl From<Refusal> for Deferral {
 /// Formats the message for the operator.
 impl fmt::Display for Deferral {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Omit the code if the detail replaces it. Such details are sent with the code for a missing approval or a
-        // schema mismatch, which would mislead the operator.
+        // Omit the code if the detail is an unreadable dataset or a missing model. The code would then wrongly blame a
+        // missing approval or a schema mismatch.
         if !self.detail.is_some_and(RefusalDetail::replaces_code) {
             write!(f, "{}: ", self.code)?;
         }
@@ -75,7 +76,7 @@ impl Deferral {
         Self { local, ..public.into() }
     }
 
-    /// Defers a job until the operator has fetched a public file that it needs, such as a base model.
+    /// Defers a job until the operator has fetched a public file that the job needs, such as a base model.
     pub(crate) fn model_missing(local: String) -> Self {
         let public = Refusal::with_detail(RefusalCode::NotApproved, RefusalDetail::ModelMissing);
         Self { local, ..public.into() }

@@ -91,7 +91,7 @@ async fn lineage_lists_each_dataset_version_with_its_charges() {
         release(0, 0),
         release(1, 0),
         release(1, 1),
-        // A restart logs the same event again.
+        // A restart logs the same dataset version and card again, which must not start a new part of the lineage.
         resumed("old", "one"),
         Event::DatasetChanged { dataset, was, is },
         resumed(&current_version, "two"),

@@ -2,7 +2,7 @@
 //!
 //! The daemon and commands write to one log. An entry is therefore chained to the database's last line under the audit
 //! log's file lock, and the head file is written before that lock is released. The head file holds the log's length and
-//! last hash outside the database, which reveals truncation.
+//! last hash outside the database, so that a truncated log can be detected.
 
 use sqlx::QueryBuilder;
 use sqlx::sqlite::SqliteConnection;
@@ -109,7 +109,7 @@ impl Storage {
         appender.append(&mut transaction, at, &gap).await?;
         // After a crash at any point below, the log must either be recovered or still appear truncated, so that the
         // recovery can be repeated. If the gap event takes the position of the lost head, the committed log would
-        // instead contradict the old head file. In that case the new head is written first.
+        // instead contradict the old head file. In that case the new head file is written before the commit.
         let new_head = log_head(&mut transaction).await?;
         if new_head.length == lost.length {
             self.audit_head.set(&new_head)?;
@@ -224,7 +224,8 @@ async fn insert(connection: &mut SqliteConnection, entry: &Entry) -> Result<(), 
     Ok(())
 }
 
-/// Returns the later of `at` and the latest observed time. Both have the same RFC 3339 format, so they compare as text.
+/// Returns the later of `at` and the latest time that the node has observed, which the table `clock` stores. Both have
+/// the same RFC 3339 format, so they compare as text.
 async fn monotonic_time(
     connection: &mut SqliteConnection,
     at: &str,
@@ -275,7 +276,7 @@ mod tests {
         assert_eq!(checked.unwrap().gaps, 1);
         // A head recorded before the truncation is no longer in the log.
         assert!(audit::verify_log(&lines, &key, Some(&lost)).is_err());
-        // Without the head file, truncation cannot be detected.
+        // A missing head file is an error too, because truncation could not be detected without that file.
         std::fs::remove_file(storage.audit_head.path()).unwrap();
         let error = storage.check_audit().await.unwrap_err().to_string();
         assert!(error.contains("audit recover"), "{error}");

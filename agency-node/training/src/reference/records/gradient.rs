@@ -45,7 +45,7 @@ impl Gradient<f32> {
 }
 
 impl Gradient<f64> {
-    /// Adds a unit's gradient, times its weight.
+    /// Adds a privacy unit's gradient, multiplied by `weight`.
     pub(super) fn add(&mut self, other: &Gradient<f32>, weight: f64) {
         for (sum, values) in self.values_mut().zip(other.values()) {
             for (sum, value) in sum.iter_mut().zip(values) {

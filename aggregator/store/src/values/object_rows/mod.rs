@@ -37,7 +37,7 @@ const IS_REFERENCED: &str =
 pub(crate) struct Object {
     pub(crate) name: ObjectHash,
     pub(crate) size: u64,
-    /// The piece's index in its value, if it was read from a row.
+    /// The piece's index in its value, if this struct was read from a row of the table `object`; otherwise 0.
     pub(crate) number: u32,
     /// Whether it is recorded as lost.
     pub(crate) is_lost: bool,
@@ -92,8 +92,8 @@ impl Store {
         Ok(deleted)
     }
 
-    /// Returns the maximum object size in bytes. Objects are larger than pieces, because a request to the object store
-    /// costs more than writing a database row.
+    /// Returns the maximum object size in bytes. Objects are larger than the pieces that are stored in database rows,
+    /// because a request to the object store costs more than writing a database row.
     pub(crate) fn object_size(&self) -> usize {
         8 * self.piece_size
     }
@@ -187,7 +187,7 @@ impl Store {
             return tx.commit().await;
         }
         let problem = format!(
-            "object {} is being deleted; it is written again once the deletion is confirmed, or in an hour",
+            "object {} is being deleted; it can be written again once the deletion is confirmed, or in an hour at the latest",
             hex::encode(name)
         );
         Err(StoreError::Objects {

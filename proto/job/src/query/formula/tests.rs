@@ -67,10 +67,10 @@ fn formulas_match_worked_examples() {
         (Formula::WeightedSum { table: 0, column: y(), weight: x() }, 11.0),
         (Formula::WeightedSum { table: 0, column: x(), weight: y() }, 11.0),
         (Formula::WeightedMean { table: 0, column: y(), weight: x() }, 11.0 / 20.0),
-        // The lower half of the rows ends with the band that begins at 3.
+        // The cumulative count reaches half of the four values of x at the upper end of the band from 3 to 4.
         (quantile(1, 0.5), 4.0),
         (quantile(1, 1.0), 9.0),
-        // Between the second and the third value.
+        // With listed values, the median is midway between the second and third values of x, 3 and 8.
         (quantile(2, 0.5), 5.5),
         (quantile(2, 0.0), 1.0),
         (quantile(2, 1.0), 8.0),

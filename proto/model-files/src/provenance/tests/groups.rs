@@ -1,4 +1,4 @@
-//! Tests of fairness results in release documents, including a failed model without a waiver.
+//! Tests of fairness results in release documents, including a model that failed its fairness gate and has no waiver.
 
 use super::*;
 use crate::card::Fairness;

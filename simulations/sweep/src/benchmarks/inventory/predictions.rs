@@ -1,5 +1,5 @@
-//! Predictions for the agencies' descriptions of AI use cases and their metrics, with and without a private offset that
-//! each agency adds to the shared model's logits.
+//! Predictions for the agencies' descriptions of AI use cases, and the metrics of those predictions, with and without
+//! an offset that each agency fits locally and adds to the shared model's logits.
 //!
 //! The positive rate varies widely between agencies. A model trained at one agency learns that rate for free; the
 //! offset gives a shared model the same information.
@@ -14,7 +14,8 @@ use tributary_training::{Rows, Trainer};
 
 use crate::experiment::results::{Quality, mean_and_deviation};
 
-/// Precision of the normal prior on an offset. It keeps the offset finite for an agency with only one class.
+/// Precision (inverse variance) of the normal prior on an offset. It keeps the offset finite for an agency with only
+/// one class.
 const PRIOR_PRECISION: f64 = 0.3;
 
 /// Number of Newton iterations, which is ample for fitting a single scalar offset.

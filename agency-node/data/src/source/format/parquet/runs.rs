@@ -1,7 +1,7 @@
 //! Decodes the indices of dictionary-encoded pages, which the Parquet library does not expose.
 //!
 //! Definition levels and indices use the RLE/bit-packing hybrid (Parquet's "Encodings", RLE = 3). This module never
-//! sees the values. Pages with an unusual header are left to the library.
+//! sees the dictionary values to which the indices refer. Pages with an unusual header are left to the library.
 
 use ::parquet::basic::Encoding;
 use ::parquet::column::page::Page;
@@ -18,7 +18,7 @@ pub(super) struct IndexPage {
 
 /// A decoder for runs of integers of `width` bits, at most 32.
 struct Runs {
-    /// The encoded bytes, padded with a word of zeros so that a whole word can be read at any offset.
+    /// The encoded bytes, padded with eight zero bytes so that a whole 64-bit word can be read at any offset.
     bytes: Vec<u8>,
     width: usize,
     /// The current run. `remaining_values` counts its undecoded values, and `next` is the byte offset of the next run.
