@@ -22,8 +22,8 @@ pub struct Compute {
     pub precision: Precision,
     /// Rows processed at a time, overriding the job's `microbatch`. This trades memory for speed.
     pub microbatch: Option<NonZeroUsize>,
-    /// Memory limit in bytes for the gradient sums of all threads but the first. Fewer threads are used if they would
-    /// exceed it.
+    /// Limit in bytes on the combined size of the per-thread gradient sums, not counting the first thread's. Fewer
+    /// threads are used if the sums would exceed the limit.
     pub sums: u64,
     /// Whether the transformers trainer recomputes each block in the backward pass; `None` decides by the model's size.
     #[serde(default)]

@@ -1,8 +1,8 @@
 //! Canonical encoding of signed data: a writer, a bounded reader, and size limits for untrusted input.
 //!
-//! Signatures, commitments and the context are computed over bytes, so a value must have exactly one encoding. Protocol
-//! buffers do not guarantee this: field order, unknown fields and default values may differ between encoders. This
-//! crate therefore encodes its own frames, and gRPC carries them as opaque `bytes`.
+//! Signatures, commitments and context hashes are computed over bytes, so a value must have exactly one encoding.
+//! Protocol buffers do not guarantee this: field order, unknown fields and default values may differ between encoders.
+//! This crate therefore encodes its own frames, and gRPC carries them as opaque `bytes`.
 //!
 //! Numbers are little-endian and of fixed width, lists begin with their count, and sets are bitmaps. The reader never
 //! reads past its input, bounds allocations by the input size, and rejects trailing bytes.
@@ -13,7 +13,7 @@ use crate::params::MAX_ROSTER;
 /// Size limits for decoding. Larger input is rejected before it is parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Size of the roster; node sets must be over exactly this many nodes.
+    /// Size of the roster; the bitmap of a node set must have one bit for each of these nodes.
     pub members: u16,
     /// Largest frame in bytes.
     pub max_frame: usize,

@@ -30,7 +30,7 @@ pub(super) struct Runner<'a> {
     pub progress: &'a mut dyn FnMut(&str, u64, u64),
 }
 
-/// The random stream of each check.
+/// Identifies the random stream of each check.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Stream {
     Sampler = 1,
@@ -66,7 +66,7 @@ impl Runner<'_> {
         let (canary, gradient) =
             setting.canary(&mut audit_rng(self.seed, Stream::Canary as u32))?;
         // The background gradients oppose the canary's. If a faulty mechanism divides by the record count, adding the
-        // canary then moves its output twice as far.
+        // canary then moves the mechanism's output twice as far as it would with background gradients of zero.
         let background = vec![canary.opposite(); BACKGROUND_RECORDS];
         let pair = neighbours(&setting, &canary, &background, &gradient)?;
         let mut moments = Moments::default();
@@ -256,8 +256,8 @@ impl Runner<'_> {
             }
             _ => Vec::new(),
         };
-        // Subtract the residual noise variance from the squared mean difference. Without noise, the residual is the
-        // rounding variance of the one node with records, which is at most 1/4.
+        // Subtract the noise variance that remains after averaging from the squared distance between the two means.
+        // Without noise, the only variance is the rounding variance of the one node with records, which is at most 1/4.
         let (dimension, bound) = (difference.len() as f64, setting.max_mean_shift());
         let variance = setting.noise_sd().powi(2);
         let variance = if variance > 0.0 { variance } else { 0.25 };
@@ -344,7 +344,8 @@ impl Runner<'_> {
     }
 }
 
-/// Returns the shift of the mean, divided by the standard deviation without the canary.
+/// Returns the distance between the mean projected releases with and without the canary, divided by the standard
+/// deviation without the canary.
 fn fitted_shift(worlds: &Worlds) -> f64 {
     let mean = |values: &[f64]| values.iter().sum::<f64>() / values.len().max(1) as f64;
     let without_canary = mean(&worlds.without_canary);

@@ -1,5 +1,5 @@
-//! Tests of both daemons' notifications (`[[follow]]`) against third-party servers, with the guide's settings and
-//! commands.
+//! Tests of both daemons' notifications (`[[follow]]`) against third-party servers, with the settings and commands of
+//! `docs/notices.md` (*the guide*).
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -20,7 +20,7 @@ use crate::observe::{get, unused_address};
 /// Text that chat tools, mail programs and shells would interpret unless it is escaped.
 const INJECTION_TEXT: &str = "<!channel> @all [see](there) =?utf-8?q?=0D=0ABcc:_x?= $(id)";
 
-/// The guide's code fences of a language.
+/// Returns the contents of the guide's code blocks that are marked with `language`, such as `toml`.
 fn fences(language: &str) -> Vec<String> {
     let page = fs::read_to_string(tributary_tests::root().join("docs/notices.md")).unwrap();
     let all = page.split("```").skip(1).step_by(2);
@@ -155,7 +155,8 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
     );
     servers.wait_for_json("signed.jsonl", &["north has withdrawn toy"]);
 
-    // A job that fails because its researcher's access is revoked also causes a notification, although it never starts.
+    // A job that fails because its researcher's access is revoked also causes a notification, although the job never
+    // starts.
     let token =
         aggregator.call(&["role", "token", "--role", "researcher", "--name", "ada"]).last_line();
     tributary_files::save(&servers.file("ada.token"), token.as_bytes(), true).unwrap();

@@ -1,5 +1,5 @@
-//! Tests the desk (the data stewards' web interface) as a service, and which information passes between stewards and
-//! researchers.
+//! Tests the desk (the data stewards' web interface) when it runs as a service, and checks which information passes
+//! between stewards and researchers.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -25,7 +25,7 @@ use tributary_job::query::{
 /// Number of tables of each kind.
 const TABLES: u64 = 20;
 
-/// Number of lines that are inserted into each table.
+/// Number of trials per table. Each trial inserts one line into the original table.
 const LINES: u64 = 10;
 
 /// Fragments from which cell texts and adversarial lines are assembled.
@@ -117,7 +117,7 @@ struct Table {
 impl Table {
     fn new(writer: Writer, has_line_breaks: bool, random: &mut CaseGenerator) -> Self {
         let width = 3 + random.below(3);
-        // The columns that the query reads; all others are texts.
+        // The indices of the two columns that the query reads; all other columns hold free text.
         let (port, number) = (random.below(width), random.below(width));
         let number = if number == port { (port + 1) % width } else { number };
         let delimiter = random.choose(&[",", ";", "\t"]);
@@ -212,7 +212,7 @@ fn query() -> QuerySpec {
 }
 
 /// Registers the file and returns the owner's mapping with the detected format appended, or `None` if registration
-/// refuses it.
+/// refuses the file.
 fn register(path: &Path, owner_mapping: &str) -> Option<Mapping> {
     let records = |mapping| Records::new(path.to_owned(), Source::File, Some(mapping)).unwrap();
     let mapping = owner_mapping.to_owned() + &records(owner_mapping).register().ok()?.stored;
@@ -320,7 +320,7 @@ fn rows(path: &Path, mapping: &Mapping) -> u64 {
     rows
 }
 
-/// The rows are labelled multiline texts. In a two-column table, some of their lines look like complete rows.
+/// The rows are labelled multiline texts. In a two-column table, some lines of these texts look like complete rows.
 #[test]
 fn two_stray_quotes_absorb_no_rows_if_every_text_is_quoted() {
     let folder = tempfile::tempdir().unwrap();
@@ -370,7 +370,7 @@ fn adversarial_text_cannot_inject_extra_rows() {
         assert_eq!(rows(&path, &mapping), 40);
         write_table(encode, extra);
         assert_eq!(rows(&path, &mapping), 41, "{extra:.20?}");
-        // A registration of the file with this line does not misread it either.
+        // The count is also right if the file already contains the adversarial row when it is registered.
         assert_eq!(rows(&path, &register(&path, "").unwrap()), 41);
     }
 }

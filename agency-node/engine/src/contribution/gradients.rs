@@ -28,7 +28,8 @@ pub(crate) fn clipped_gradients(
     sum_chunks(operation, data, trainer, state, chunk_units(persons, sample))
 }
 
-/// Like [`clipped_gradients`], but uses only the rows of each privacy unit whose index is in the range `stratum`.
+/// Like [`clipped_gradients`], but drops every row whose index in `data` is outside the range `stratum`. A privacy unit
+/// keeps its other rows.
 ///
 /// # Errors
 /// Returns errors of the trainer.
@@ -58,8 +59,8 @@ pub(super) fn sum_chunks(
 ) -> Result<LocalSum, ContributionError> {
     let clip_norm = operation.clip_norm_at(state);
     let mut selected = SelectedUnits::default();
-    // Some trainers compute the sum directly from the table (`table_sum`). The others receive the rows chunk by chunk
-    // below.
+    // Some trainers compute the sum directly from the dataset's table of records (`table_sum`). The others receive the
+    // rows chunk by chunk below.
     let table_sum_chunks = chunks.iter().filter(|_| trainer.supports_table_sums());
     table_sum_chunks.for_each(|chunk| selected.append(&chunk.rows, chunk.lengths.as_deref()));
     let table_sum =

@@ -32,8 +32,8 @@ impl Engine {
         self.cards.get(dataset).map(|text| card_digest(text.as_bytes()).0)
     }
 
-    /// Returns the hidden columns, which no query may read. The query is checked against them again when the table is
-    /// read.
+    /// Returns the columns that the dataset's card hides, which no query may read. The list is empty unless the job is
+    /// a query. The query is checked against them again when the table is read.
     pub(super) fn hidden_columns(&self, spec: &JobSpec) -> Result<Vec<String>, Refusal> {
         if spec.query.is_none() {
             return Ok(Vec::new());

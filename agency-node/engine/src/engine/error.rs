@@ -86,7 +86,7 @@ pub(super) enum StudyOfferError {
     #[error("it is for other agencies")]
     OtherAgencies,
     /// The study's request date is later than tomorrow.
-    #[error("it is from the future ({0}); check the clocks")]
+    #[error("its request date is in the future ({0}); check the clocks")]
     FromFuture(String),
     /// The study ended on the given day.
     #[error("its last day was {0}")]

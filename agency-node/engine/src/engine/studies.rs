@@ -1,5 +1,6 @@
-//! Handles the studies (data access requests) and project charters that the aggregator offers. Each is persisted,
-//! answered immediately, and answered again in the same session if the answer changes.
+//! Handles the studies (data access requests) and project charters (which an agency approves to join a project) that
+//! the aggregator offers. Each is persisted, answered immediately, and answered again in the same session if the answer
+//! changes.
 //!
 //! [`consent::studies`](crate::consent::studies) decides who may approve a study and what it covers.
 
@@ -44,8 +45,9 @@ pub(super) struct StudyReplies {
 }
 
 impl StudyReplies {
-    /// Schedules a recheck of all replies. Without this call, a changed dataset file is noticed within seconds if it
-    /// voids an approval, and within an hour if it restores one, because checking may require reading the file.
+    /// Schedules a recheck of all replies. Without this call, a change to a dataset's file is noticed within seconds if
+    /// the change voids an approval, and within an hour if it makes an approval valid again, because checking may
+    /// require reading the file.
     pub(super) fn invalidate(&mut self) {
         self.last_full_check.clear();
     }
@@ -126,8 +128,8 @@ impl Engine {
         self.send_study_reply(answer, out);
     }
 
-    /// Handles the aggregator's notice that a study ended early. Regardless of earlier decisions, no job runs under it
-    /// and no steward is asked about it.
+    /// Handles the aggregator's notice that a study ended early. Regardless of earlier decisions, no job runs under the
+    /// study and no steward is asked about the study.
     fn end_study(&mut self, now: &Now, study: String, why: &str, out: &mut Vec<Output>) {
         let latest_decision = self.consent.decisions.get(&study);
         let is_refused = latest_decision.is_some_and(|decision| decision.refusal().is_some());
@@ -237,7 +239,7 @@ impl Engine {
         changed.into_iter().for_each(|answer| self.send_study_reply(Some(answer), out));
     }
 
-    /// Returns the reply for a study, or `None` if it has expired, which the aggregator can determine itself.
+    /// Returns the reply for a study, or `None` if the study has expired, which the aggregator can determine itself.
     fn study_answer(&self, now: &Now, hash: [u8; 32], study: &Study) -> Option<StudyReply> {
         let reply = |answer, until| {
             Some(StudyReply { study: hash, answer, until, message: Text::default() })

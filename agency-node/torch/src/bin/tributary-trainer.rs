@@ -29,7 +29,7 @@ impl Backend for Torch {
             gpu.map(|gpu| sandbox::lock_files(assets.folder(), Some(&gpu))).transpose()?;
         let device = configure(compute).map_err(|e| e.to_string())?;
         self.assets = assets.clone();
-        // On the CPU, libtorch reads its system information in this pass and needs no files afterwards.
+        // On the CPU, libtorch reads its system information during `warm_up` and needs no files afterwards.
         warm_up().map_err(|e| e.to_string())?;
         let file_lock =
             gpu_file_lock.map_or_else(|| sandbox::lock_files(assets.folder(), None), Ok)?;

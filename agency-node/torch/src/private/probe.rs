@@ -1,9 +1,9 @@
 //! The independence probe, which tests whether this machine computes a microbatch's rows independently for a given
 //! network.
 //!
-//! The sensitivity bound requires a privacy unit's gradient to be bit-identical among any other rows and at any
-//! position. libtorch guarantees neither. Its kernels choose code paths by shape and processor, not by value, so a few
-//! rows at several positions are representative.
+//! The sensitivity bound requires a privacy unit's gradient to be bit-identical whichever other rows are in the
+//! microbatch, and at any position in the microbatch. libtorch guarantees neither. Its kernels choose code paths by
+//! shape and processor, not by value, so a few rows at several positions are representative.
 
 use tch::{Kind, Tensor};
 

@@ -1,7 +1,7 @@
 //! Follow-up time per interval, and the loss of a piecewise-constant hazard model.
 //!
 //! The hazard is constant within each interval, so a record's likelihood depends on that record alone;
-//! [`crate::survival::cox`] has the references. Any model can supply the log hazards, one per interval, with the
+//! [`crate::survival::cox`] cites the literature. Any model can supply the log hazards, one per interval, with the
 //! interval's length as the unit of time.
 
 use crate::trainer::EventLosses;

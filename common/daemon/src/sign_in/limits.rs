@@ -1,7 +1,8 @@
-//! Limits on the load from unauthenticated clients, which can start a sign-in and return with an arbitrary code.
+//! Limits on the load from unauthenticated clients, which can start a sign-in and then request its callback URL with an
+//! arbitrary authorization code.
 //!
 //! The limits delay other users but never reject them, because only the identity provider can distinguish a valid code
-//! from an invalid one. They apply per process and make no access decisions.
+//! from an invalid one. The limits apply per process and make no access decisions.
 
 use std::collections::{HashMap, VecDeque};
 use std::mem::{Discriminant, discriminant};
@@ -17,8 +18,8 @@ use super::{Refusal, Secret};
 const MAX_CONCURRENT_CALLS: usize = 4;
 
 /// How long a failed call keeps its permit. Waiting calls are served in order and limited by the site's 128
-/// connections, so a flood causes 8 calls per second and delays a legitimate user by 16 seconds plus the provider's
-/// response time.
+/// connections, so a flood of failing calls causes 8 calls per second (`MAX_CONCURRENT_CALLS` every 0.5 s) and delays a
+/// legitimate user by 128 / 8 = 16 seconds plus the provider's response time.
 const FAILURE_DELAY: Duration = Duration::from_millis(500);
 
 /// Maximum number of redeemed sign-ins to remember. Replaying a forgotten one achieves no more than starting a new one.
@@ -67,7 +68,7 @@ impl CallLimiter {
 }
 
 impl RedeemedSignIns {
-    /// Records a sign-in's callback, and returns whether it is the first.
+    /// Records a sign-in's callback, and returns whether it is that sign-in's first callback.
     pub(super) fn record_first_use(&self, browser: &Secret) -> bool {
         let hash = browser.hash("redeemed");
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -82,7 +83,7 @@ impl RedeemedSignIns {
 
 impl RefusalLogThrottle {
     /// Returns `None` to suppress this refusal's log line, or the number of lines of its kind suppressed since the last
-    /// one.
+    /// line that was logged.
     pub(super) fn admit_line(&self, refusal: &Refusal, now: Instant) -> Option<u64> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.entry(discriminant(refusal))

@@ -9,7 +9,7 @@ use crate::plan::Plan;
 pub(super) struct Query;
 
 impl OperationKind for Query {
-    /// A SQL query has one round, and each attempt is a separate release.
+    /// A SQL query has one round, and each attempt at that round counts as a separate release of a noisy sum.
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let query = job.spec.query.as_ref()?;
         if let Some(shape) = job.spec.analysis_shape() {
@@ -24,7 +24,8 @@ impl OperationKind for Query {
         StateAccess::Outline
     }
 
-    /// The round's certificate covers the sum. An analysis keeps its sums in the state, because later rounds depend on them.
+    /// A SQL query's sum is not stored in the state, because the round's certificate already covers the sum. An
+    /// analysis keeps its sums in the state, because later rounds depend on them.
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
         if let Some(sums) = &mut next.kept_sums {
             sums.push(round.sum.to_vec());

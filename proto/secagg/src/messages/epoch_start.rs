@@ -11,7 +11,7 @@ use crate::ids::NodeSet;
 use crate::roster::Roster;
 
 /// Maximum number of epochs in a job, counted from 1. With the limit on restarts, it bounds how often an adversary can
-/// redraw the graph.
+/// force a new random communication graph.
 pub const MAX_EPOCHS: u32 = 16;
 
 /// Maximum number of times that an epoch may restart because a node did not reveal its coin (its random contribution to

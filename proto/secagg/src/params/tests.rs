@@ -1,6 +1,6 @@
 //! Tests threshold values for the complete and sparse graphs, and the rejection of weaker thresholds. `gamma` is the
-//! tolerated fraction of corrupt nodes, `delta` that of dropouts, and the *survivor floor* is the minimum number of
-//! nodes in a sum.
+//! tolerated fraction of corrupt nodes, `delta` that of dropouts, and the *survivor floor* is the requested minimum
+//! number of nodes in a sum. `u_min` is the effective minimum, and k is the graph's `degree`.
 
 use proptest::prelude::*;
 
@@ -107,7 +107,7 @@ const CORRUPT_AND_DROPOUT_FRACTIONS: [(f64, f64); 6] =
     [(0.05, 0.05), (0.1, 0.05), (0.1, 0.1), (0.2, 0.05), (0.2, 0.1), (0.33, 0.05)];
 
 /// Reference values of (k, `shamir_t`) under a different convention: `floor(gamma N)` corrupt nodes, 41 security bits,
-/// and a dealer that keeps one of its own shares.
+/// and each node keeping one Shamir share of its own seeds.
 #[test]
 fn solver_reproduces_the_41_bit_reference_table() {
     const REFERENCE_SETTINGS: SolverSettings = SolverSettings { security_bits: 41, own_shares: 1 };
@@ -151,6 +151,7 @@ fn production_sparse_thresholds_match_exact_values() {
 
 #[test]
 fn integer_halving_equals_the_third_threshold_term() {
+    // `sum` is `q_k + k` in the formula for `shamir_t`; see `Thresholds::sparse_graph`.
     for sum in 0u16..600 {
         assert_eq!(f64::from(sum / 2), ((f64::from(sum) - 1.25) / 2.0).ceil(), "{sum}");
     }

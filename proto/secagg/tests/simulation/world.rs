@@ -46,7 +46,8 @@ pub enum Work {
 }
 
 /// A simulation event. `incarnation`, `connection` and `timer` are counters that identify events made obsolete by a
-/// crash, a reconnect or a new phase.
+/// crash, a reconnect or a new phase, respectively. A `Deadline` with `widen` occurs at half of a phase's timeout, and
+/// only allows one more concurrent upload.
 pub enum Event {
     ToNode { node: NodeIndex, connection: u32, frame: Frame },
     ToAggregator { node: NodeIndex, connection: u32, frame: Frame },
@@ -242,7 +243,8 @@ impl World {
         if !chance(&mut self.rng, self.plan.faults.breaks) {
             return true;
         }
-        // The node disconnects alone, or with all nodes of its partition.
+        // In 2000 of 10,000 cases the break is a network partition, which also disconnects a random subset of the other
+        // nodes.
         let is_partition = chance(&mut self.rng, 2000);
         let partition_mask = self.rng.next_u64();
         for other in 0..self.plan.thresholds.n {

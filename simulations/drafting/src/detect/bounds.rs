@@ -1,4 +1,5 @@
-//! Chooses the bounds and the transform of a numeric feature so that the fixed bins of trees resolve its values.
+//! Chooses the bounds and the transform of a numeric feature so that its values spread over many of the fixed histogram
+//! bins of boosted trees.
 //!
 //! The full range is preferred. `log1p` is tried next, and tails are clamped only if most rows would share a few bins.
 
@@ -155,7 +156,8 @@ impl Scale {
     }
 }
 
-/// Rounds a range outwards to the second significant digit of its width. The result is never empty.
+/// Rounds a range outwards to the second significant digit of its width. The returned upper bound always exceeds the
+/// lower one.
 pub(crate) fn rounded_outwards(min: f64, max: f64) -> (f64, f64) {
     let width = if max > min { max - min } else { min.abs().max(1.0) };
     let (low, high) =
@@ -163,7 +165,8 @@ pub(crate) fn rounded_outwards(min: f64, max: f64) -> (f64, f64) {
     (low, if high > low { high } else { low + width })
 }
 
-/// Rounds `value` to the second significant digit of `size`.
+/// Rounds `value` to the decimal place of the second significant digit of `size`: to a multiple of 100 if `size` is
+/// 4,321.
 fn round_to_digits(value: f64, size: f64, round: fn(f64) -> f64) -> f64 {
     let exponent = size.log10().floor() - 1.0;
     // Dividing by an integer power of ten avoids floating-point artefacts such as 0.30000000000000004.
@@ -177,7 +180,8 @@ fn round_to_digits(value: f64, size: f64, round: fn(f64) -> f64) -> f64 {
 
 /// A sample, prepared for counting its rows in the bins of many scales.
 struct Bins {
-    /// Each distinct value with two running sums up to and including it: the shares of rows, and their cubes.
+    /// Each distinct value with two running sums up to and including it: the sum of each value's share of the rows, and
+    /// the sum of the cubes of those shares.
     steps: Vec<(f64, f64, f64)>,
 }
 
@@ -193,8 +197,9 @@ impl Bins {
         Self { steps: steps.collect() }
     }
 
-    /// Twelve times the mean squared error of a row's rank (from 0 to 1) when only its bin is known: the sum of the cubed
-    /// shares of the bins, less the part that is due to equal values.
+    /// Twelve times the mean squared error of a row's rank (from 0 to 1) when only its bin is known: the sum of the
+    /// cubed shares of the bins, minus the sum of the cubed shares of the distinct values, because no binning separates
+    /// equal values.
     fn coarseness(&self, scale: Scale) -> f64 {
         let is_log = scale.transform == Transform::Log1p;
         let [low, high] = [scale.min, scale.max].map(|end| if is_log { end.ln_1p() } else { end });

@@ -59,8 +59,8 @@ const MIN_CELLS: u64 = 21;
 /// Values count as unique up to this average number of rows per value, which allows for a few duplicated rows.
 const MAX_ROWS_PER_UNIQUE_VALUE: f64 = 1.05;
 
-/// Numbers that never repeat count as assigned identifiers if random draws would be expected to give this many ties.
-/// The probability of no tie is then below 1e-4.
+/// Numbers that never repeat count as assigned identifiers if random draws would be expected to give at least this many
+/// ties (pairs of equal numbers). The probability of no tie is then below 1e-4.
 const EXPECTED_TIES: f64 = 10.0;
 
 /// The kind of identifier that a column's values and name suggest.
@@ -69,7 +69,7 @@ pub(crate) enum Identifier {
     /// The column identifies rows.
     OfRows,
     /// The column's integers never repeat, and are either strictly increasing or so close together that measurements
-    /// would repeat, but nothing else marks it as an identifier.
+    /// would repeat, but nothing else marks the column as an identifier.
     Possible,
     /// The column identifies persons who have several rows.
     OfPersons,
@@ -125,7 +125,8 @@ fn expected_ties(column: &Column) -> f64 {
     (middle.len() as f64).powi(2) / (2.0 * (last - first + 1.0))
 }
 
-/// The kind of identifier that a column's name suggests.
+/// The kind of identifier that a column's name suggests: that of a person (`OfPerson`), that of anything else
+/// (`OfIdentifier`), or none (`Neutral`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Name {
     OfPerson,

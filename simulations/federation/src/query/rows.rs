@@ -1,4 +1,5 @@
-//! Table adapters for simulated queries, which never skip a row silently and detect formats while reading.
+//! Table adapters for simulated queries. The adapters report unreadable rows instead of skipping them, and detect
+//! column formats while reading.
 //!
 //! Nodes tolerate unreadable rows and cells, because a query's success must not depend on one cell. Here the user owns
 //! the files, so errors can be shown.
@@ -64,8 +65,8 @@ impl<'a> StrictTable<'a> {
         Ok(table.first_unidentified)
     }
 
-    /// Replaces cells by their mapped numbers. The column survey parses text, and would not recognise `12,5` as a
-    /// number.
+    /// Replaces cells by their mapped numbers. Format detection (`ColumnSurvey`) parses text, and would not recognise
+    /// `12,5` as a number.
     fn apply_number_overrides(&self, row: &mut Row) {
         if !self.has_number_overrides {
             return;

@@ -1,7 +1,8 @@
 //! A small synthetic classification task, so that a scenario can run without downloads.
 //!
 //! The output is the same folder of CSV files as for real data, so loading, training and checking need no special case.
-//! Each agency covers its own region of the input space, and none has enough data to learn the whole rule.
+//! Each agency covers its own region of the input space, and none has enough data to learn how the label depends on the
+//! features in all regions.
 
 use std::fmt::Write as _;
 
@@ -33,14 +34,15 @@ pub struct Synthetic {
     /// Held-out records, drawn from all agencies' populations in equal parts.
     #[serde(default = "default_test_records")]
     pub test_records: u32,
-    /// How far apart the agencies' populations are, in standard deviations.
+    /// Standard deviation of a numeric column's mean across agencies. Within an agency, the column's standard deviation
+    /// is 1.
     #[serde(default = "default_spread")]
     pub spread: f64,
     /// Seed of the generator. The same seed gives the same files.
     pub seed: u64,
 }
 
-/// A number for each agency: one that all share, or a list in the order of the job.
+/// A number for each agency: one that all share, or a list in the order of the job's `agencies`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(untagged, expecting = "a whole number for all agencies, or a list with one for each")]
 pub enum PerAgency {
@@ -84,7 +86,7 @@ fn default_spread() -> f64 {
 }
 
 /// Writes `<agency>/train.csv`, and a `test.csv` to which all agencies contribute equally. `rows` creates an agency's
-/// row generator from its index and its own random stream. A generator appends one row to a table; its second argument
+/// row generator from the agency's index and random stream. A generator appends one row to a table; its second argument
 /// is true for the test table. `counts` gives each agency's number of training rows.
 pub(crate) fn write_tables<S: FnMut(&mut String, bool)>(
     root: DataDir,

@@ -41,6 +41,7 @@ fn folder_with_base_model(config: &Json) -> tempfile::TempDir {
     folder
 }
 
+/// Returns the text of `job`, completed with the file hashes and sizes of the base model in `folder`.
 fn pin(folder: &Path, job: &str) -> Result<String, String> {
     let path = folder.join("job.toml");
     std::fs::write(&path, job).unwrap();
@@ -194,7 +195,7 @@ fn texts_end_with_the_token_at_which_the_base_stops() {
     };
     assert_eq!(end(2.into(), JOB).as_deref(), Some("<|endoftext|>"));
     assert_eq!(end(serde_json::json!([2, 3]), JOB).as_deref(), Some("<|im_end|>"));
-    assert_eq!(end(1.into(), JOB), None, "the default needs no setting");
+    assert_eq!(end(1.into(), JOB), None, "`data.text.end` stays unset for the default, `</s>`");
     let whole_texts = JOB.replace("prompt = \"{kind}:\"\nanswer", "column");
     assert_eq!(end(2.into(), &whole_texts).as_deref(), Some("<|endoftext|>"));
     assert_eq!(

@@ -52,7 +52,7 @@ impl Inspector {
         self.described.get_or_init(query_trainer).clone()
     }
 
-    /// Completes a job's `model` section. Returns the pinned base model and its description.
+    /// Completes a job's `model` section. Returns the pinned base model and a one-line summary of it for the user.
     pub(super) fn complete(
         &self,
         section: &mut Table,
@@ -154,7 +154,8 @@ pub(super) fn alphabet(folder: &Path) -> Result<(Table, Alphabet), String> {
     }
     let (mut characters, mut tokens) = (String::new(), Vec::new());
     for (token, name) in (0..).zip(&names).filter(|(_, name)| name.chars().count() == 1) {
-        // Sequence files often mark regions by lower case; the residues are the same.
+        // Protein sequence files often mark regions by lower case. Both cases mean the same amino acid, so they get the
+        // same token.
         let lower =
             Some(name.to_ascii_lowercase()).filter(|lower| !names.contains(&lower.as_str()));
         for spelling in [(*name).to_owned()].into_iter().chain(lower) {

@@ -34,13 +34,13 @@ pub struct SweepRow {
     pub epsilon_bound: Option<f64>,
     /// Numerical estimate of epsilon.
     pub epsilon_estimate: Option<f64>,
-    /// Bits per vector element; absent without a federation.
+    /// Bits per vector element; absent if the inputs do not describe a federation.
     pub lane_bits: Option<u8>,
 }
 
 impl Sweep {
-    /// Computes the table for epsilon 0.5 to 8 at the given sampling rate and delta. It uses half, once and twice the
-    /// given rounds, or 100, 300 and 1000.
+    /// Computes the table for epsilon 0.5 to 8 at the given sampling rate and delta. The round counts are 0.5, 1 and 2
+    /// times `inputs.rounds`, or 100, 300 and 1000 if that is `None`.
     ///
     /// # Errors
     /// If a sampling rate is missing or a number is outside its domain.
@@ -50,7 +50,7 @@ impl Sweep {
             return Err(SimulationError::Settings(text.to_owned()));
         };
         if inputs.epsilon.is_some() || inputs.noise_multiplier.is_some() {
-            let text = "--table goes through epsilons and calculates the noise: leave --epsilon and \
+            let text = "--table calculates the noise for its own list of epsilons: leave --epsilon and \
                         --noise-multiplier out";
             return Err(SimulationError::Settings(text.to_owned()));
         }

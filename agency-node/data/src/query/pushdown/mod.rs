@@ -1,4 +1,5 @@
-//! Query pushdown: a database groups the rows that a query cannot distinguish, and sums their numbers.
+//! Query pushdown: a database groups the rows that a query cannot distinguish, and sums the numeric columns within each
+//! group.
 //!
 //! The database never interprets a cell. It returns representative cells for each group, and the node reads them like
 //! any row: through the mapping, with tolerant text matching, and against every condition. A condition that is pushed
@@ -33,7 +34,7 @@ use crate::source::{Row, Table};
 /// product separately, so summing more would be slower than sending rows.
 const MAX_PRODUCTS: usize = 32;
 
-/// A table's contribution to a query, with execution statistics.
+/// A table's contribution to a query, with information on how many rows were read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueryOutcome {
     /// The sums.

@@ -22,7 +22,8 @@ pub(super) struct Answers {
     /// The table. It is read in place and never copied.
     #[arg(long, value_name = "FILE")]
     pub(super) path: Option<PathBuf>,
-    /// The dataset's name, which has to be the same at all agencies. The file's name if left out.
+    /// The dataset's name, which has to be the same at all agencies. If left out, it is derived from the table's file
+    /// name.
     #[arg(long, value_name = "NAME")]
     pub(super) dataset: Option<String>,
     /// How the table's columns become those that jobs use, as for `dataset add`.
@@ -53,13 +54,14 @@ pub(super) struct Answers {
     /// File whose first line is the passphrase for --steward-key.
     #[arg(long, value_name = "FILE")]
     pub(super) passphrase_file: Option<PathBuf>,
-    /// Do not encrypt --steward-key; only its owner can read it.
+    /// Do not encrypt the --steward-key file. File permissions still let only its owner read it.
     #[arg(long)]
     pub(super) no_passphrase: bool,
     /// Publish this dataset card. Without this option, a draft is written into the data directory.
     #[arg(long, value_name = "CARD.toml")]
     pub(super) card: Option<PathBuf>,
-    /// Pin the roster with this fingerprint, which each agency on it has confirmed to you.
+    /// Pin (store as trusted) the roster with this fingerprint. First confirm the fingerprint with each agency on the
+    /// roster.
     #[arg(long, value_name = "FINGERPRINT")]
     pub(super) roster: Option<String>,
 }

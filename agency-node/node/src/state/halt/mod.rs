@@ -1,8 +1,8 @@
 //! Decides whether this node must *halt*, that is, refuse to connect. It halts if another node, running on a copy of
-//! its state, has taken over its session with the aggregator, or if the aggregator has seen a budget ledger of this
-//! agency that is not a prefix of this one. Privacy spending may then be missing here, so the halt lasts until an
-//! operator resolves it, even across restarts. One resolution is to *absorb* the other ledger, which adds its spending
-//! to this one.
+//! this node's state, has taken over this node's session with the aggregator, or if the aggregator has seen a budget
+//! ledger of this agency that is not a prefix of this node's ledger. Privacy spending may then be missing here, so the
+//! halt lasts until an operator resolves it, even across restarts. One resolution is to *absorb* the other ledger,
+//! which adds its spending to this one.
 //!
 //! The aggregator stores the ledger's head as a *mark*: its length and a salted hash that only this agency can check.
 //! An aggregator that reports a false mark can stop the node, but can do no other harm with it. This module uses the
@@ -21,7 +21,7 @@ use crate::state::storage::{Storage, StorageError};
 /// The remedy for every kind of halt.
 const ADVICE: &str = "This node refuses to connect until an operator acts, even after a restart. If this is the copy that should \
  continue, stop every other copy permanently, and add their spending here: `agency-node budget absorb BOOK.jsonl`, \
- with the `budget export` of the other. If that ledger is lost, `agency-node budget recover --write-off` counts \
+ with each copy's `budget export`. If that ledger is lost, `agency-node budget recover --write-off` counts \
  every budget as spent. If no spending is missing here, confirm that with `agency-node budget recover --accept-head \
  LENGTH:HASH`, using the head that `budget show` prints";
 
@@ -52,14 +52,14 @@ impl Halt {
         };
         let why = format!(
             "the aggregator has seen a budget ledger of this agency with {reported} entries, and {difference}: an older \
-             state was restored, or a copy of it has run elsewhere. {ADVICE}. If neither is possible, ask the \
-             central team what happened there"
+             state was restored, or a copy of it has run elsewhere. {ADVICE}. If no restore or copy explains this, ask the \
+             central team what happened at the aggregator"
         );
         Self { why: Some(why), entries: Some(reported), mark: Some(aggregator_mark.mark) }
     }
 
-    /// Returns the resolved halt. `absorbed` is the other ledger, if it was absorbed. Returns `None` if that ledger
-    /// differs from the reported one or is shorter.
+    /// Returns the resolved halt. `absorbed` is the other ledger, if it was absorbed. Returns `None` if the aggregator
+    /// reported a ledger that is not a prefix of `absorbed`.
     fn resolved(&self, marks: &Marks, absorbed: Option<&[Entry]>) -> Option<Self> {
         let (mut entries, mark) = (self.entries, self.mark);
         if let Some(absorbed) = absorbed {
@@ -150,8 +150,9 @@ impl ReportedHead {
     }
 }
 
-/// Compares the ledger that the aggregator has seen with this one. If it is not a prefix, stores a halt and then
-/// returns its reason.
+/// Compares the ledger that the aggregator has seen with this node's ledger. If the former is not a prefix of this
+/// node's ledger or of an absorbed one, and no operator's resolution covers it, stores a halt and then returns its
+/// reason.
 ///
 /// # Errors
 /// Fails on database errors.
@@ -198,8 +199,8 @@ pub async fn resolve(storage: &Storage, absorbed: Option<&[Entry]>) -> Result<bo
     resolve_up_to(storage, absorbed, None).await
 }
 
-/// Like [`resolve`], but limited to `own_length` entries if no other ledger was reported. A longer ledger that is
-/// reported later causes a new halt.
+/// Like [`resolve`], but if the aggregator has reported no other ledger, the resolution covers only ledgers of at most
+/// `own_length` entries. A longer ledger that is reported later causes a new halt.
 ///
 /// # Errors
 /// Fails on database errors.

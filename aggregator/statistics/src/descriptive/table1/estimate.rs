@@ -15,7 +15,7 @@ pub(super) const MIN_DENOMINATOR_DEVIATIONS: f64 = 6.0;
 /// The largest variance that floating-point error can give a constant column, after scaling to [-1, 1].
 const ROUNDING_VARIANCE: f64 = 1e-12;
 
-/// Below this variance on the same scale, floating-point error hides the fourth moment.
+/// Below this variance, after scaling to `[-1, 1]`, floating-point error hides the fourth moment.
 const MIN_VARIANCE_FOR_KURTOSIS: f64 = 1e-6;
 
 /// The first two moments of a numeric column, in its own units.
@@ -42,8 +42,9 @@ pub(super) struct Moments {
 impl Moments {
     /// Estimates the moments from the group's count and the column's cells; `None` if there are too few records.
     ///
-    /// The cells `first` to `fourth` are sums of polynomials of that degree in the scaled value, and `missing` is the
-    /// number of missing values times `sqrt(2)`. `noise` is the standard deviation of the noise in one cell.
+    /// The cells `first` to `fourth` are sums over the records of polynomials of degree 1 to 4 in the value scaled to
+    /// `[-1, 1]` (see `sum_central_powers`), and `missing` is the number of missing values times `sqrt(2)`. `noise` is
+    /// the standard deviation of the noise in one cell.
     pub(super) fn new(
         records: Cell,
         [first, second, missing, third, fourth]: [Cell; CELLS_PER_NUMBER],
@@ -80,8 +81,8 @@ impl Moments {
         );
         let residual_squares = residual_squares.max(0.0);
         // A record with residual r has influence r on the mean and r² - variance on the variance. Noise can make the
-        // sums of their products infeasible, so these are clamped to the range that values within the bounds can
-        // produce.
+        // sums of squares and products of these influences impossible for real data, so the sums are clamped to the
+        // range that values within the bounds can produce.
         let (variance_squares, products) = if variance > MIN_VARIANCE_FOR_KURTOSIS {
             let fourth_powers = fourth_powers.min(residual_squares * (1.0 + mean.abs()).powi(2));
             let influence_squares = (fourth_powers
@@ -218,7 +219,8 @@ impl Shares {
         (end(-half_width), end(half_width))
     }
 
-    /// Returns the variance of a function of the shares that has these derivatives.
+    /// Returns the variance of a function of the shares (delta method), given its derivative with respect to each
+    /// level's share.
     pub(super) fn variance_of(&self, derivatives: &[f64]) -> f64 {
         let terms = || self.levels.iter().zip(derivatives);
         let mean =

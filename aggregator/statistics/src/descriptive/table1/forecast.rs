@@ -12,8 +12,8 @@ use crate::descriptive::groups::{assumed_weight, level_names};
 use crate::descriptive::totals::Cell;
 use crate::{Forecast, Report};
 
-/// Runs the estimators on a group of average size, whose means lie a quarter of the way between the bounds and whose
-/// levels are equally frequent.
+/// Runs the estimators on a group of average size, assuming that each numeric column has the mean
+/// `min + (max - min) / 4` and that the levels of each categorical column are equally frequent.
 pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
     let context = &forecast.context;
     let noise = forecast.noise / summary.encoding(context)?.scale;
@@ -27,7 +27,7 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
     for characteristic in &summary.characteristics {
         let (statistic, variance) = match characteristic {
             Characteristic::Number { min, max, .. } => {
-                // Values are scaled to `[-1, 1]`, where a quarter of the way between the bounds is -0.5.
+                // Values are scaled to `[-1, 1]`, where the assumed mean is -0.5.
                 let moments = Moments::new(
                     cell(1.0),
                     [-0.5, 0.0, 0.0, 0.0, 0.0].map(cell),

@@ -2,7 +2,8 @@
 //! format, each as one file or a folder of several. A folder without `test.csv` may have `<agency>/<dataset>.csv`
 //! instead.
 //!
-//! Simulations read plain CSV. Tables in other formats are first converted to CSV copies.
+//! Simulations read *plain* CSV, which is uncompressed and needs no format settings. Tables in other formats are first
+//! converted to CSV copies.
 
 use std::fs::File;
 use std::io;
@@ -59,8 +60,8 @@ impl UserTables {
         DataDir::new(&self.root)
     }
 
-    /// Returns the path of each agency's table, followed by that of the common test table if the tables are already
-    /// split.
+    /// Returns the path of each agency's table, followed by that of the common test table if the records are already
+    /// split into training and test tables.
     pub fn paths(&self, agencies: &[String]) -> Vec<PathBuf> {
         if let Some(tables) = self.unsplit_tables(agencies) {
             return tables;
@@ -96,8 +97,8 @@ impl UserTables {
             || (is_split && files.iter().all(|(from, _)| is_plain(from)))
     }
 
-    /// Returns the tables as plain CSV. They are used in place unless they need conversion or an attack will poison
-    /// them, in which case they are copied to `to`.
+    /// Returns the tables as plain CSV. They are used in place unless they need conversion or a simulated attack will
+    /// poison them, in which case they are copied to `to`.
     ///
     /// # Errors
     /// If a table is missing or cannot be read or written, or a copy would overwrite it.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use tributary_data::source::signature::StatisticalFormat;
 use tributary_data::source::{parquet_parts, table_name, unpacked_name};
 
-/// Extensions of plain tables.
+/// Extensions of the preferred table formats (*plain* in this module): delimited text, Parquet and JSON.
 const PLAIN_EXTENSIONS: [&str; 8] =
     ["csv", "tsv", "txt", "parquet", "pq", "jsonl", "ndjson", "json"];
 
@@ -13,7 +13,7 @@ const PLAIN_EXTENSIONS: [&str; 8] =
 const OTHER_EXTENSIONS: [&str; 5] = ["xlsx", "xlsm", "dat", "asc", "fwf"];
 
 /// Returns a path's priority as a table, or `None` if the path is not a table. It is 0 (best) for a plain table, 1 for
-/// a compressed file, workbook or fixed-width text, and 2 for a file of a statistics program. A file that was unpacked,
+/// a compressed file, workbook or fixed-width text, and 2 for a SAS, Stata or SPSS file. A file that was unpacked,
 /// exported or converted ranks before its original, so both can stay in one folder.
 fn rank(path: &Path) -> Option<u8> {
     if !path.is_file() {

@@ -200,7 +200,7 @@ impl Table for Rows {
 
 fn storage_error(error: &io::Error) -> DataError {
     DataError::Database(format!(
-        "cannot store the query's rows temporarily in {}: {error}. The variable TMPDIR names another folder for \
+        "cannot store the query's rows temporarily in {}: {error}. Set TMPDIR to choose another folder for \
          temporary files",
         std::env::temp_dir().display()
     ))
