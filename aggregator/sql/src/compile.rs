@@ -124,9 +124,9 @@ impl<'a> Builder<'a> {
             self.tables.push(Tally { rows: true, ..Tally::default() });
         }
         for tally in &mut self.tables {
-            // The product `[0, 0]` counts the non-missing values. For one column, that adds no sensitivity to the count
-            // of missing values, and the two counts add up to the row count. With several columns, or with `COUNT(*)`
-            // beside a sum or mean, counting rows directly is cheaper.
+            // The product `[0, 0]` counts the non-missing values. If the tally covers one column, releasing this count
+            // beside the count of missing values adds no sensitivity, and the two counts add up to the row count. With
+            // several columns, or with `COUNT(*)` beside a sum or mean, counting rows directly gives less noise.
             match tally.moments.as_mut_slice() {
                 [moments] if !tally.rows || moments.products.is_empty() => {
                     tally.rows = false;
@@ -433,7 +433,7 @@ impl<'a> Builder<'a> {
                 let bounds = self.columns.used_columns.get(&weight).and_then(query::Column::bounds);
                 if bounds.is_some_and(|(min, _)| min < 0.0) {
                     let problem = format!(
-                        "the bounds of {weight} allow negative weights: the weight is the second argument, or \
+                        "the bounds of {weight} allow negative weights: check that you gave the weight second, or \
                          write SUM({weight} * {column}) / SUM({weight})"
                     );
                     return refuse(name.location, problem);

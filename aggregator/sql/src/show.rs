@@ -213,7 +213,7 @@ fn rounded_number(value: f64, interval: Option<(f64, f64)>) -> Value {
     }
 }
 
-/// Returns the number of decimals at which the last digit is about as large as `width`.
+/// Returns the number of decimals needed to show the first significant digit of `width`, such as 2 for 0.03.
 fn decimals(width: f64) -> usize {
     if width.is_finite() && width > 0.0 {
         (-width.log10().floor()).clamp(0.0, 12.0) as usize

@@ -1,4 +1,4 @@
-//! The client against a mock hub on the loopback interface.
+//! Tests the download client against a mock Hugging Face Hub on the loopback interface.
 
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, Write as _};

@@ -73,7 +73,7 @@ impl Program {
 }
 
 /// Returns the cargo command for a release build. Including the package `simulate` selects the same features as
-/// `pip install .`, so its build artefacts are reused.
+/// `pip install .`, so the artefacts that pip built are reused.
 fn release_build(repo: &Repo, cargo_arguments: &str, name: &str) -> Command {
     let args = ["build", "--locked", "--release", "--message-format=json-render-diagnostics"];
     cargo(repo, args.into_iter().chain(cargo_arguments.split(' ')).chain([name]))

@@ -36,7 +36,8 @@ fn rows_per_person_are_bounded_in_each_table() {
             assert_eq!(total, expected, "{records} rows per person, sampling key {key}: {found:?}");
         }
     }
-    // Without a per-person bound, as in noise-free queries, all rows count: ports a, b, other and missing.
+    // Without a per-person bound, as in noise-free queries, all rows count. `all` lists the three tables' counts for
+    // port a, port b, unlisted ports and a missing port, in that order.
     let all = [5, 4, 2, 1, 0, 1, 1, 1, 1, 0, 0, 0].map(|rows| 4 * rows);
     assert_eq!(sums_with_key(&person_level_query(u32::MAX, tables), &table, 1), all);
 }
@@ -95,8 +96,8 @@ fn sampling_is_uniform_over_rows_or_distinct_cells() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
-    /// For every key and row order, the sums with a person equal the sums without them plus their own contribution,
-    /// which is within the sensitivity bound.
+    /// For every sampling key and row order, the sums with a person equal the sums without that person plus that
+    /// person's contribution, which is within the sensitivity bound.
     #[test]
     fn adding_a_person_does_not_change_other_persons_contributions(
         records in 1..7_u32, key in any::<u64>(),

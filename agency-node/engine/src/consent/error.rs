@@ -36,7 +36,7 @@ pub enum ApprovalError {
         expected: String,
     },
     /// The dataset card now hides columns that were visible at the time of approval and that the approved work reads.
-    #[error("the card of {dataset} was changed to hide {} since {steward} approved the {what} that reads it: approve \
+    #[error("the card of {dataset} was changed to hide {} after {steward} approved the {what} that reads that column: approve \
      the {what} again, or unhide the column", .columns.join(", "))]
     ColumnsHidden {
         /// The dataset.
@@ -149,6 +149,6 @@ pub struct InvalidName(pub String);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not a fingerprint: expected eight groups of four hexadecimal digits, as `agency-node peers \
-     fingerprint` prints it at that agency, or its signing key in hex"
+     fingerprint` prints it at the other agency, or that agency's signing key in hex"
 )]
 pub struct InvalidFingerprint(pub String);

@@ -82,7 +82,7 @@ impl Audit {
                         let remark = match gaps {
                             0 => String::new(),
                             _ => format!(
-                                "gaps of lost entries that the log reports: {gaps} (record-gap)\n"
+                                "number of gaps (runs of lost entries) in the log: {gaps}; see its record-gap events\n"
                             ),
                         };
                         Ok((head, remark))
@@ -97,7 +97,7 @@ impl Audit {
                 let at = context::now(&storage).await?.0;
                 let lost = storage.record_gap(&at, &reason, &audit::describe_account()).await?;
                 println!(
-                    "the audit log continues; it records that entries up to {}:{} were lost",
+                    "the audit log continues; it records the loss of its latest entries, up to the former head {}:{}",
                     lost.length, lost.hash
                 );
                 Ok(())

@@ -79,7 +79,8 @@ impl DataDirArg {
         Ok((dir, lock))
     }
 
-    /// Opens the directory for exclusive use. A running daemon releases it while the lock is held.
+    /// Opens the directory for exclusive use. A running daemon stops using the directory for as long as the caller
+    /// holds the returned lock.
     async fn lock_exclusive(&self, command: &str) -> anyhow::Result<(DataDir, DirLock)> {
         let dir = self.open()?;
         let lock = crate::state::ledger_handover::lock_directory(dir.path(), command).await?;

@@ -42,7 +42,8 @@ pub struct TextSpec {
     pub masked: bool,
     /// The prompt that precedes each answer and is excluded from the loss, with column names in braces, as in
     /// `"Summarise this report:\\n{report}\\n"`. Write a literal brace twice. With a prompt, each row is one record. If
-    /// a row is longer than the context, the prompt keeps at least half of it: long cells and the answer are truncated.
+    /// a row is longer than the context, the prompt may fill at least half of the context: long cells and the answer
+    /// are truncated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
     /// The text that the model learns to write after each answer; by default the end-of-text token. Without a prompt,
@@ -100,7 +101,7 @@ impl TextSpec {
         let problem =
             format!("{}: must be between {MIN_CONTEXT} and {MAX_CONTEXT} tokens", self.context);
         require((MIN_CONTEXT..=MAX_CONTEXT).contains(&self.context), "data.text.context", problem)?;
-        let problem = "masked tokens are predicted only without a label: leave one of the two out";
+        let problem = "masked tokens are predicted only without a label: remove `masked` or `data.label`";
         require(!self.masked || data.is_language_model(), "data.text.masked", problem)?;
         if let Some(pair) = &self.pair {
             let is_binary = matches!(data.label.values, LabelValues::Binary { .. });

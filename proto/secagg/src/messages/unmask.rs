@@ -44,13 +44,13 @@ pub struct UnmaskShares {
 }
 
 impl UnmaskShares {
-    /// Returns the share of a survivor's self seed. The list must be sorted.
+    /// Returns the share of a survivor's self seed. `self_shares` must be sorted.
     pub(crate) fn self_share(&self, owner: NodeIndex) -> Option<&[u8; 32]> {
         let at = self.self_shares.binary_search_by_key(&owner, |(node, _)| *node).ok()?;
         self.self_shares.get(at).map(|(_, share)| &share.0)
     }
 
-    /// Returns the share of a dropout's escrow seed. The list must be sorted.
+    /// Returns the share of a dropout's escrow seed. `escrow_shares` must be sorted.
     pub(crate) fn escrow_share(&self, owner: NodeIndex) -> Option<&[u8; 32]> {
         let at = self.escrow_shares.binary_search_by_key(&owner, |(node, _)| *node).ok()?;
         self.escrow_shares.get(at).map(|(_, share)| &share.0)

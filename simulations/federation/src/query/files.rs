@@ -91,7 +91,7 @@ impl Tables {
                     let (agency, first) = (name(&agency), name(first));
                     let second = name(second);
                     return Err(data_error(format!(
-                        "{agency} has {first} and {second}: which is the table {table}? Move one away"
+                        "{agency} has {first} and {second}: both match the table {table}. Keep only one in the folder"
                     )));
                 }
             }

@@ -34,7 +34,7 @@ pub(super) fn simulated_job(
         let no_noise_option = if spec.analysis.is_some() { "--epsilon none" } else { "--noise 0" };
         return Err(settings_error(format!(
             "{agencies} agencies: in a sum over fewer than three, one that colludes with the aggregator would see \
-             another's contribution. {no_noise_option} answers exactly, and protects nothing"
+             another's contribution. {no_noise_option} gives the exact answer, with no privacy protection"
         )));
     }
     // Use generated names: the plan does not depend on names, and folder names may be invalid in a job.

@@ -93,8 +93,8 @@ impl Sweep {
         Ok(Self { name, experiment, scenario, path, job })
     }
 
-    /// Returns the cells in the order of the result table's rows. `seeds` overrides the file, and `quick` reduces the
-    /// rounds.
+    /// Returns the cells in the order of the result table's rows. `seeds` is a number of seeds that overrides the sweep
+    /// file's `seeds` setting, and `quick` reduces the rounds.
     ///
     /// # Errors
     /// The first invalid setting of any cell.

@@ -44,11 +44,13 @@ pub enum Kind {
     Dates(Span),
     /// Anything else.
     Texts {
-        /// The distinct values in ascending order with spellings merged, unless there are too many or one is too long.
+        /// The distinct values in ascending order (different spellings of one value are listed once), unless there are
+        /// too many or one is too long.
         values: Option<Vec<String>>,
         /// The minimum and maximum, if most cells are numbers.
         numbers: Option<(f64, f64)>,
-        /// The range of dates, if at least half of the cells, or all those of one table, are dates.
+        /// The range of dates, if at least half of the cells, or all of the column's cells in one agency's table, are
+        /// dates.
         days: Option<Span>,
     },
     /// Every cell is missing.
@@ -76,7 +78,7 @@ pub struct Profile {
     cells: u64,
     numbers: NumberStats,
     days: DateStats,
-    /// Numbers such as `20130210`, which are read as dates if the column has other dates.
+    /// Numbers such as `20130210`, which are read as dates if the column also has dates in another notation.
     numeric_dates: DateStats,
     /// Number of cells that contain digits but are neither numbers nor dates.
     failed_date_probes: u64,

@@ -1,5 +1,5 @@
-//! Caches the vector of a round without noise until the round is certified, so that a repeated round resends it without
-//! recomputation.
+//! In a round that adds no noise, the node caches its vector until the round is certified, so that a repeated attempt
+//! resends the vector without recomputing it.
 //!
 //! Like all round secrets, the vector is only in memory. After a restart it is recomputed from the round's seed and
 //! should be bit-identical. The budget ledger rejects a vector that differs. This module is independent of masking.
@@ -17,7 +17,8 @@ pub(in crate::engine) struct CachedVector {
     pub(in crate::engine) dataset_version: String,
     /// The vector's bit-packed elements before masking.
     pub(in crate::engine) lanes: Zeroizing<Vec<u8>>,
-    /// The client state that applies if the vector is in a certified sum.
+    /// The agency's next private state (SCAFFOLD control variate or personalised tensors), which takes effect if the
+    /// vector is in a certified sum.
     pub(in crate::engine) client_state: Option<Vec<f32>>,
     /// The vector's keyed digest in the budget ledger.
     pub(in crate::engine) digest: String,

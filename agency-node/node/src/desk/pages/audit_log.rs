@@ -53,7 +53,7 @@ fn verdict(verification: anyhow::Result<VerifiedAuditLog>) -> Markup {
                 "Its head is " code.hash { (head.length) ":" (head.hash) } ": keep a note of it off this machine."
             }
             @if gaps > 0 {
-                p.problem { "Gaps of lost entries that the log reports: " (gaps) "." }
+                p.problem { "Number of gaps (runs of lost entries) that the log reports: " (gaps) "." }
             }
         },
         Err(problem) => {

@@ -1,4 +1,5 @@
-//! A test setup with two portals on one store, as in a cluster, a mock provider, and helpers that act as a browser.
+//! A test setup with two portals that share one store (as in a cluster), a mock identity provider, and helpers that act
+//! as a browser.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

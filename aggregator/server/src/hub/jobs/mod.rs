@@ -29,7 +29,7 @@ pub(super) struct RunningJob {
     view: watch::Receiver<View>,
     task: AbortHandle,
     /// Number of commands sent, counting startup as one. The next two fields hold the sequence numbers of the latest
-    /// scheduling command and the latest tick.
+    /// scheduling command (`Hold`, `Proceed` or `Drain`) and the latest tick.
     commands_sent: u64,
     last_turn_command: u64,
     last_tick_command: u64,

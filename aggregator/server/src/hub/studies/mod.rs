@@ -1,5 +1,5 @@
 //! Offers studies (data access requests) to the agencies concerned, when a session opens or a study is requested, and
-//! stores the agencies' answers.
+//! stores the agencies' answers (such as approval or refusal).
 //!
 //! The work per tick is bounded, so that rounds are not delayed. A job's project and study are offered before the job.
 //! A project's charter, which an agency approves in order to join, is handled as a study. The project's other studies
@@ -52,7 +52,8 @@ pub(super) struct KnownStudies {
     sessions: HashMap<String, SessionStudies>,
     /// Study index and agency of each answer that is not stored yet.
     unstored_answers: VecDeque<(usize, String)>,
-    /// Each agency's current hour and number of answers in it, for rate limiting.
+    /// For each agency, the hour (Unix time divided by `HOUR`) of its latest new or changed answer, and the number of
+    /// such answers in that hour. Used for rate limiting.
     answer_counts: HashMap<String, (i64, usize)>,
     hidden: HiddenFromRequesters,
     /// When the requesters' details were last read, in Unix seconds.
@@ -98,7 +99,8 @@ impl KnownStudies {
         }
     }
 
-    /// Returns whether an agency has confirmed in this session that it is in a project with a dataset.
+    /// Returns whether an agency has confirmed in this session that it has joined the given project with the given
+    /// dataset.
     pub(super) fn has_joined(
         &self,
         agency: &str,
@@ -194,7 +196,7 @@ impl KnownStudy {
     }
 
     /// Returns the project and dataset that an agency must join to receive this study. An agency that already has the
-    /// study receives it again even after leaving, so that it can withdraw its approval.
+    /// study receives it again even after leaving the project, so that it can withdraw its approval.
     fn required_membership(&self, agency: &str) -> Option<(&str, &str)> {
         let project = self.study.project.as_deref().filter(|_| !self.study.charter)?;
         (!self.is_known_to(agency)).then_some((project, self.study.dataset.as_str()))

@@ -15,7 +15,8 @@ use super::histograms::{BUCKETS, Histograms, Query};
 /// Shrinkage of every tree when `training.learning_rate` is 1.
 const SHRINKAGE: f64 = 0.2;
 
-/// L2 penalty on leaf values, in units of curvature: ten records of a balanced binary label.
+/// L2 penalty on leaf values, in units of curvature (the loss's second derivative). It equals the curvature of ten
+/// records with a binary label and prediction `p = 0.5`: `10 * p * (1 - p)`.
 const L2_PENALTY: f64 = 2.5;
 
 /// Largest leaf value before shrinkage.
@@ -81,8 +82,9 @@ impl ForestGrower {
         self.draw_queries(parameters, &mut rng);
     }
 
-    /// Chooses the columns that each stage examines next. On a wide table half of them have the highest gains so far, and
-    /// the others are random. Columns that were never examined come first.
+    /// Chooses the columns that each stage examines next. If the table has more than `candidates` columns, half of the
+    /// chosen columns are those with the highest gains so far, and the others are random. A column that was never
+    /// examined counts as having infinite gain.
     pub(super) fn draw_queries(&self, parameters: &mut [f32], rng: &mut SplitRng) {
         let statistics = &parameters[self.shape.feature_stats()];
         let priority = |column: usize| {

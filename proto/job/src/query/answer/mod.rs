@@ -1,4 +1,4 @@
-//! Builds a query's answer from the total of the sums and its noise level.
+//! Builds a query's answer from the query's sums, added up over all agencies, and their noise level.
 //!
 //! Small groups are merged because their statistics would be mostly noise; privacy does not depend on this. Intervals
 //! cover noise and rounding, not sampling error, so they refer to the queried records and not to a population. They are
@@ -127,7 +127,8 @@ pub enum AnswerValue {
 pub struct Figure {
     /// The estimate; missing if there are too few rows.
     pub value: Option<f64>,
-    /// The 95 % interval for the noiseless value; absent without noise. For a suppressed count it gives an upper bound.
+    /// The 95 % interval for the noiseless value; absent without noise. For a suppressed count (one too small to show)
+    /// it is `(0, upper bound)`.
     pub within: Option<(f64, f64)>,
 }
 
@@ -159,8 +160,8 @@ fn suppression_threshold(noise: f64) -> f64 {
     if noise > 0.0 { (MIN_DEVIATIONS * noise).max(MIN_ROWS) } else { 0.0 }
 }
 
-/// Bounds the likely maximum noise over n groups, in standard deviations: `sqrt(2 ln n)`, with the logarithm bounded by
-/// the bit length. A suppression threshold below this bound would show empty groups.
+/// Bounds the likely maximum noise over n groups, in standard deviations: `sqrt(2 ln n)`, with `ln n` replaced by its
+/// upper bound `ln 2 * bit_length(n)`. A suppression threshold below this bound would show empty groups.
 fn largest_noise(groups: usize) -> f64 {
     let bits = usize::BITS - groups.leading_zeros();
     (2.0 * std::f64::consts::LN_2 * f64::from(bits)).sqrt()
@@ -180,7 +181,8 @@ struct AnswerRows<'a> {
     spec: &'a QuerySpec,
     layout: Layout,
     accuracy: Accuracy,
-    /// For each sum of rounded values, the index of the count of those values.
+    /// One entry per sum of a group. If the sum's terms are stochastically rounded, the entry is the index of the sum
+    /// that counts those terms; otherwise it is `None`.
     rounded: Vec<Option<usize>>,
 }
 
@@ -355,8 +357,8 @@ impl<'a> AnswerRows<'a> {
         compiled.value(&group.sums, &group.labels).filter(|_| !is_suppressed)
     }
 
-    /// If a count that the formula depends on is suppressed, returns an upper bound for it. The bound is independent of
-    /// the count.
+    /// If a count that the formula depends on is suppressed, returns an upper bound for that count. The bound depends
+    /// only on the noise level, not on the count's value.
     fn suppression_bound(&self, compiled: &CompiledFormula<'_>, group: &Group) -> Option<f64> {
         let counts = compiled.counts().into_iter();
         let suppressed = counts.filter_map(|count| {

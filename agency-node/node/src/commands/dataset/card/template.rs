@@ -10,9 +10,9 @@ const TEMPLATE: &str = r#"title = ""
 description = ""
 keywords = []
 # period = ["2013-01-01", "2013-12-31"]   # the period that the records cover; only the first day if records are still added
-# collected = ""                          # where they come from, and how they were collected
-# changed = ""                            # what was done to them since
-# limits = ""                             # what they lack, and what they cannot be used for
+# collected = ""                          # where the records come from, and how they were collected
+# changed = ""                            # how the records were processed after collection
+# limits = ""                             # what the records lack, and what they cannot be used for
 # marking = "CUI//SP-PRVCY"
 
 [contact]
@@ -24,7 +24,7 @@ email = ""
 permission = ""
 modifiers = []                            # such as "NCU" (no commercial use), "IRB" and "TS:12"
 
-# Numeric and date columns may have bounds, and categorical columns a list of values. All of it is public knowledge, never
+# Numeric and date columns may have bounds, and categorical columns a list of values. Both must be public knowledge, never
 # taken from the records: number = { min = 0, max = 120, unit = "years" }    category = { values = ["f", "m"] }
 # date = { min = "2013-01-01", max = "2013-12-31" }, with time = true if queries may use the hour
 "#;

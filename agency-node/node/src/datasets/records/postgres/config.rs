@@ -29,7 +29,7 @@ pub struct Config {
     /// Whether the connection is encrypted and the server checked; `off` for a socket if left out.
     pub tls: Option<Tls>,
     /// The CA certificates that issue the server's certificate, in PEM format and relative to this file. The default is
-    /// the system's trust store. Public certificate authorities are built in.
+    /// the system's trust store. The built-in public certificate authorities are trusted in either case.
     pub ca: Option<PathBuf>,
     /// Certificate of this client, PEM, relative to this file, with its key.
     pub client_cert: Option<PathBuf>,
