@@ -1,9 +1,9 @@
 //! Converts between signed integers and lanes, the unsigned modular integers that secure aggregation adds.
 //!
-//! A sum is unmasked modulo 2^b, where b is the release's `lane_bits`. Vectors are stored as u16 if b is at most 16,
-//! and as u32 otherwise. A lane may carry more than b bits: addition modulo 2^16 or 2^32 followed by reduction modulo
-//! 2^b equals addition modulo 2^b. Only wire packing and the decoding functions here therefore depend on b. Wraparound
-//! gives a wrong number but leaks nothing, because the reduction is applied after the noise is added.
+//! A sum is unmasked modulo 2^b, where b is the `lane_bits` planned for that noisy sum. Vectors are stored as u16 if b
+//! is at most 16, and as u32 otherwise. A lane may carry more than b bits: addition modulo 2^16 or 2^32 followed by
+//! reduction modulo 2^b equals addition modulo 2^b. Only wire packing and the decoding functions here therefore depend
+//! on b. Wraparound gives a wrong number but leaks nothing, because the reduction is applied after the noise is added.
 
 /// Two's complement modulo 2^32; shape `[d]` in, `[d]` out.
 pub fn to_lanes(values: &[i64]) -> Vec<u32> {

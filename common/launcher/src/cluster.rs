@@ -27,8 +27,8 @@ pub struct Cluster {
 
 impl Cluster {
     /// Initialises `count` members under `root`, with extra settings appended after `[store]`. Also returns an
-    /// additional aggregator on the same database, which does not serve. It is used to run commands, whichever members
-    /// are running.
+    /// additional aggregator on the same database, which does not serve. Callers run administrative commands through
+    /// that aggregator, so that the commands do not depend on which members are running.
     pub(crate) fn init(
         program: &Path,
         (root, logs): (&Path, &Path),

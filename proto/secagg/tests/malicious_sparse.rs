@@ -181,8 +181,8 @@ fn cheat(
     run(cluster, &view, &vectors, script)
 }
 
-/// A node commits to one self seed and shares another. Its commit lists the shares' x-coordinates, so the proof does
-/// not need the graph's random seed (the coin), about which a third party could be misled.
+/// A node commits to one self seed but deals shares of a different seed. Its commit lists the shares' x-coordinates, so
+/// the proof does not need the graph's random seed (the coin), about which a third party could be misled.
 #[test]
 fn an_inconsistent_dealing_is_proved_without_the_coin() {
     let mut cluster = cluster();
@@ -271,7 +271,7 @@ fn dealer_that_keeps_own_shares_is_evicted() {
     assert!(outcome.evicted[&NodeIndex(2)].contains("kept shares of its own"));
 }
 
-/// A non-neighbour sent no shares, so a complaint about it is invalid.
+/// A node receives shares only from its neighbours, so its complaint about any other node is invalid.
 #[test]
 fn complaint_about_a_non_peer_evicts_its_sender() {
     let mut cluster = cluster();

@@ -37,8 +37,8 @@ impl Record {
         Self { cells, positive: rng.next_u32() & 1 == 1 }
     }
 
-    /// Creates a record for the audit's synthetic linear (probe) model: input `active_input` is 1 or -1, and all others
-    /// are 0.
+    /// Creates a record for the audit's synthetic linear (probe) model: input `active_input` is 1 or -1 according to
+    /// `sign`, and all other inputs are 0.
     #[must_use]
     pub fn for_probe(inputs: usize, active_input: usize, sign: f64, positive: bool) -> Self {
         let cell = |i| if i == active_input { sign.signum().to_string() } else { "0".to_owned() };

@@ -9,7 +9,7 @@ pub struct Package {
     pub control: &'static str,
     /// Its programs, each with manual pages and completions.
     pub programs: &'static [&'static str],
-    /// Whether the package includes the trainer, if it was built.
+    /// Whether the package includes the program `tributary-trainer`, provided that this program was built.
     pub trainer: bool,
     /// The package's systemd unit, in `deploy/systemd`.
     pub unit: &'static str,

@@ -74,7 +74,7 @@ fn command(repo: &Repo, profile: Profile, trainer: bool) -> Command {
     }
     args.push("--message-format=json-render-diagnostics");
     let mut command = cargo(repo, args);
-    // Omitting this machine's libtorch path forces the trainer to be relinked. Skip that for development packages,
+    // Omitting this machine's libtorch path forces the trainer to be relinked. Keep the path in development packages,
     // which are not distributed.
     if profile == Profile::Release {
         command.env(NO_RPATH, "1");

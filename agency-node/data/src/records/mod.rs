@@ -271,7 +271,8 @@ impl Records {
             return Ok(Findings::default());
         }
         if !self.mapping.has_detected_format() {
-            // Detect the header and multi-line cells, unless they are declared.
+            // The mapping stores no detected format, so keep only its delimiter and quoting, and detect the header and
+            // multi-line cells from the file.
             let CsvDialect { delimiter, quoting, .. } = options.csv;
             options.csv = CsvDialect { delimiter, quoting, ..CsvDialect::default() };
         }

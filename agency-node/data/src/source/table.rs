@@ -95,16 +95,17 @@ pub struct Notes {
     pub unmapped: Vec<UnmappedCodes>,
 }
 
-/// Properties of a file's structure that its rows can influence. A registration stores them or asks for a setting, so that
-/// they are not detected again at reading time.
+/// Properties of a file's structure that its rows can influence. Registering a dataset stores these properties or asks
+/// the operator to set them, so that they are not detected again at reading time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Structure {
     /// How the rows of a CSV file use quotation marks.
     pub quotes: QuoteEvidence,
-    /// An alternative number of lines above a CSV file's header, if removing a single row would make detection choose
-    /// it.
+    /// An alternative number of lines above a CSV file's header, if removing a single row would make header detection
+    /// choose that number.
     pub other_lines_above: Option<usize>,
-    /// The encoding of JSON lines or fixed-width text, whose first bytes belong to a row.
+    /// The encoding of JSON lines or fixed-width text, which have no header, so that the bytes from which the encoding
+    /// is detected belong to a data row.
     pub encoding: Option<&'static encoding_rs::Encoding>,
     /// The columns of a folder of Parquet files.
     pub columns: Option<Vec<String>>,

@@ -20,8 +20,8 @@ use crate::stop;
 pub struct Desk {
     #[command(flatten)]
     dir: DataDirArg,
-    /// The steward's key file for signing approvals. Its passphrase is requested each time. Without a key, requests can
-    /// only be read and denied.
+    /// The steward's key file for signing approvals. Its passphrase is requested for each approval. Without a key,
+    /// requests can only be read and denied.
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     /// The port [default: a free one].
@@ -48,7 +48,7 @@ impl Desk {
         let (desk, link) =
             DeskServer::bind_local(dir, self.key, self.port.unwrap_or_default()).await?;
         tokio::spawn(desk.serve());
-        eprintln!("this link opens the desk, once; Ctrl-C closes it:");
+        eprintln!("this link opens the desk, once; Ctrl-C closes the desk:");
         println!("{}", *link);
         // `page` holds the private redirect file through which the browser opens the link. Keep it until the desk
         // closes.

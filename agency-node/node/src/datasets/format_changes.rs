@@ -56,7 +56,8 @@ impl FormatWatch {
                 tracing::warn!("dataset {dataset}: {warning}");
             }
         };
-        // If the thread cannot start, only the log warning is lost, because `status` makes its own comparison.
+        // If the thread cannot start, only the log warning is lost, because `agency-node status` makes its own
+        // comparison.
         _ = std::thread::Builder::new().name("format-check".into()).spawn(compare);
     }
 }

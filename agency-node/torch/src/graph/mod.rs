@@ -38,7 +38,8 @@ pub type GraphTrainer = UnitTrainer<GraphFamily>;
 #[derive(Debug)]
 pub struct GraphFamily {
     reader: RowReader,
-    /// Number of logits: 1 for a survival model, and 0 for a regression network or autoencoder.
+    /// Number of predicted probabilities per row: one per logit for a classifier, 1 for a survival model, and 0 for a
+    /// regression network or autoencoder.
     outputs: usize,
     /// Number of target values per row of a regression network or autoencoder.
     target_width: Option<usize>,

@@ -1,12 +1,12 @@
 //! Private training of neural networks on libtorch: the gradient of each privacy unit from one backward pass.
 //!
 //! A forward pass goes through a [`Tape`], which records the kind, input and pre-activation of each operation with
-//! parameters. The parameters do not set `requires_grad`; the first pre-activations are the autograd leaves. One
-//! backward pass of the summed loss to the pre-activations yields all terms of the per-unit norms and of the clipped
-//! sum (Goodfellow 2015; Bu et al. 2023, "book-keeping"), so no second backward pass is needed.
+//! parameters. The parameters do not set `requires_grad`; the pre-activations of the first trainable layers are the
+//! autograd leaves. One backward pass of the summed loss to the pre-activations yields all terms of the per-unit norms
+//! and of the clipped sum (Goodfellow 2015; Bu et al. 2023, "book-keeping"), so no second backward pass is needed.
 //!
 //! # Guarantees
-//! * A privacy unit is one row, or consecutive rows whose gradients are summed before the norm is taken.
+//! * A privacy unit is one row of the batch, or consecutive rows whose gradients are summed before the norm is taken.
 //! * The gradients of all uses of a parameter (tied embeddings) are summed before the norm is taken.
 //! * Frozen parameters need no gradient work, and layers below the first trainable one are not recorded.
 //! * A computed norm is an upper bound on the norm of the values that are added to the sum.

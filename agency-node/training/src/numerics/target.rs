@@ -73,8 +73,8 @@ impl Target {
         Self { kind, weights: Vec::new(), bounded: false }
     }
 
-    /// Returns the survival objective. A label holds the event indicator and the log of the record's expected baseline
-    /// events during follow-up.
+    /// Returns the survival objective. A label holds the event indicator and the log of the baseline hazard integrated
+    /// over the record's follow-up time.
     #[must_use]
     pub fn event() -> Self {
         Self { kind: Kind::Event, weights: Vec::new(), bounded: false }
@@ -95,7 +95,8 @@ impl Target {
         if let Kind::Classes(classes) = self.kind { classes } else { 1 }
     }
 
-    /// Number of values per label: 2 for counts and events, whose second value is the offset, and otherwise 1.
+    /// Number of values per label: 2 for counts and events, whose second value is an offset (the expected count is
+    /// `exp(output + offset)`), and otherwise 1.
     #[must_use]
     pub fn label_width(&self) -> usize {
         if matches!(self.kind, Kind::Count | Kind::Event) { MAX_LABELS } else { 1 }

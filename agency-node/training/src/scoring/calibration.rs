@@ -184,7 +184,8 @@ impl CalibrationRound<'_> {
     }
 }
 
-/// Writes the weighted residual and the bounded derivative from which the scores' scale is fitted.
+/// Writes the two values from which `Adjustment::scale` is fitted: a residual, and its clamped derivative with respect
+/// to the logarithm of that scale. Each is multiplied by its constant weight.
 fn write_slope(residual: f64, derivative: f64, vector: &mut [f64]) {
     vector[0] = SLOPE_WEIGHT * residual;
     vector[1] = DERIVATIVE_WEIGHT * (DERIVATIVE_GAIN * derivative).clamp(0.0, 1.0);

@@ -164,8 +164,9 @@ impl DataDir {
         Ok(from.copy_to(&destination, to.object_store(self.path())?, &key).await?)
     }
 
-    /// Rewrites `aggregator.db` for another object store, or for none, by copying it to a new file that then replaces
-    /// it. Closes `from`, and returns a summary and the path to which the old file was renamed.
+    /// Rewrites `aggregator.db` to use the object store that `to` configures, or no object store, by copying the
+    /// database to a new file that then replaces the old file. Closes `from`, and returns a summary and the path to
+    /// which the old file was renamed.
     ///
     /// # Errors
     /// As [`Store::copy_to`], or if a file cannot be renamed.
@@ -195,13 +196,13 @@ impl DataDir {
             tributary_files::sync_folder(self.path())
         };
         swap().with_context(|| {
-            format!("the copy is complete: rename {} to {}", new_path.display(), path.display())
+            format!("the copy is complete, but putting it in place failed: rename {} to {}", new_path.display(), path.display())
         })?;
         Ok((CopySummary { database: path.display().to_string(), ..copied }, old_path))
     }
 
-    /// Clears the marker that `store copy` left in the configured database, so that it can be opened again. Returns the
-    /// destination of that copy, or `None` if there was no marker.
+    /// Clears the marker that `store copy` left in the configured database, so that this database can be opened again.
+    /// Returns the destination of that copy, or `None` if there was no marker.
     ///
     /// # Errors
     /// If the database is missing, and as [`Store::reopen`].
@@ -227,7 +228,7 @@ impl DataDir {
         let path = self.database();
         ensure!(
             path.exists(),
-            "{} is missing: agencies, jobs and logs are in it. Restore it, or the newest backup with `aggregator \
+            "{} is missing: agencies, jobs and logs are in it. Put the file back, or restore the newest backup with `aggregator \
              backup restore`",
             path.display()
         );

@@ -103,7 +103,8 @@ async fn no_page_reveals_a_project_to_a_non_member() {
             assert_eq!(status(&page), expected, "{member}, {hidden_url}: {page}");
         }
     }
-    // Lists, a job that waits for a hidden job, and a repeated query.
+    // These pages could mention the project indirectly: lists, a job that waits for a hidden job, and the form for a
+    // query that has already run in the project.
     let ask = pages::queries::ask::form_url(fixture::SQL) + "&project=none";
     for address in ["/jobs", "/jobs?words=toy", "/jobs/open", "/studies", "/projects", &ask] {
         let page = site.get(address, &eve).await;
@@ -226,8 +227,8 @@ async fn call(
             unary!(close_study, v1::CloseStudyRequest { study: hex::decode(study).unwrap() })
         }
         "ListProjects" => streaming!(list_projects, v1::ListProjectsRequest {}),
-        // `projects::tests` covers `SearchCatalogue` and `RequestAccess`. The calls in the second arm are for
-        // operators only.
+        // `projects::tests` covers `SearchCatalogue` and `RequestAccess`. `IssueToken`, `Revoke`, `WaiveModel` and
+        // `ChangeProject` are for operators only.
         "ListAgencies" | "OpenPortal" | "SearchCatalogue" | "RequestAccess" => return None,
         "IssueToken" | "Revoke" | "WaiveModel" | "ChangeProject" => return None,
         // `notifications::tests` covers project isolation for this call.
@@ -267,8 +268,9 @@ async fn no_grpc_call_reveals_a_project_to_a_non_member() {
     }
 }
 
-/// The types ensure that lookups of jobs, studies and datasets take a view. This test ensures that no page or call
-/// reads the store directly, or creates a view other than the visitor's.
+/// The types ensure that lookups of jobs, studies and datasets take a `View`, which restricts the store to the projects
+/// that one visitor may see. This test ensures that no page or call reads the store directly, or creates a view other
+/// than the visitor's.
 #[test]
 fn pages_and_calls_never_bypass_the_view() {
     // Store calls that bypass project isolation: parts of a job that a view returned, connected agencies, and sign-in

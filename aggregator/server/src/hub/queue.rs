@@ -127,7 +127,7 @@ impl Hub {
         };
         match blocker.or(membership_wait) {
             Some(reason) => (waiting.reason, waiting.ready_manifest) = (Some(reason), None),
-            // The manifest stays valid until one of the job's sessions ends.
+            // The manifest stays valid until the session of one of the job's agencies ends.
             None if waiting.ready_manifest.is_some() => {}
             None => {
                 let key_of = |name: &str| keys.get(name).map(hex::encode);
@@ -150,7 +150,7 @@ impl Hub {
             match self.job_writer(&id).commit(&id, commit).await {
                 Ok(()) => self.waiting.entry(id).and_modify(|job| job.stored_reason = Some(wait)),
                 Err(error @ StoreError::NotOwner(_)) => return Err(error.into()),
-                // This error affects only this job.
+                // The error is specific to this job's commit, so fail this job and continue with the others.
                 Err(error) if error.failure_cause() == FailureCause::Operation => {
                     self.fail_job(&id, error.to_string()).await?;
                     continue;

@@ -1,4 +1,4 @@
-//! Sign-in failures, with messages for the user. No message contains a code, token or secret.
+//! Sign-in failures, with messages for the user. No message contains an authorisation code, token or secret.
 
 use tributary_value::terminal::printable;
 
@@ -8,7 +8,7 @@ const MAX_CHARS: usize = 256;
 /// The reason that a sign-in failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The provider is unreachable. The cause is only logged.
+    /// The identity provider is unreachable. The cause is only logged.
     #[error(
         "Your organisation's sign-in cannot be reached from this site. Try again in a few minutes."
     )]
@@ -30,7 +30,7 @@ pub enum Refusal {
     /// The ID token is invalid.
     #[error("The token from your organisation's sign-in cannot be accepted: {0}.")]
     Token(&'static str),
-    /// The token is for another client.
+    /// The token was issued for another application (OpenID Connect client).
     #[error(
         "The token from your organisation's sign-in is for another application than this site."
     )]

@@ -14,7 +14,7 @@ pub struct Cells {
     groups: Vec<usize>,
 }
 
-/// One group's confusion matrix and probability sum, in records.
+/// One group's confusion matrix and sum of predicted probabilities. Neither is divided by the group's size.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub(super) struct Counts {
     /// Counts indexed by label, then by prediction.
@@ -47,8 +47,8 @@ impl Cells {
         (2.0 * self.groups.len() as f64).sqrt()
     }
 
-    /// Adds one record. `groups` has a byte for each column of groups: the index of the record's group, or the number
-    /// of groups for "other". A probability outside of [0, 1] adds nothing.
+    /// Adds one record. `groups` has a byte for each column of groups: the index of the record's group. The index of
+    /// "other" is the number of groups that the job lists for the column. A probability outside of [0, 1] adds nothing.
     pub fn add(&self, groups: &[u8], label: bool, probability: f64, out: &mut [f64]) {
         if !(0.0..=1.0).contains(&probability) {
             return;
@@ -67,7 +67,7 @@ impl Cells {
         }
     }
 
-    /// Extracts one group's counts from a sum in records.
+    /// Extracts one group's counts from the summed vector, which must be scaled so that one record counts as 1.
     pub(super) fn counts(&self, sum: &[f64], column: usize, group: usize) -> Counts {
         let before: usize = self.groups.iter().take(column).sum();
         let offset = (before + group) * COORDINATES_PER_GROUP;

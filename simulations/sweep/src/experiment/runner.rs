@@ -64,14 +64,14 @@ impl<'a> Runner<'a> {
         let tables = sweep_cell.source.digest(self.written.root())?;
         let mut parts = vec![tables.as_str(), &name, self.trainer.name(), result_key::KEY_VERSION];
         // Simulated conditions enter the key only if there are faults, attacks, a defence or partial participation.
-        // Masking does not change the sums, so the protocol alone does not change the key.
+        // Masking does not change the sums, so enabling secure aggregation does not by itself change the key.
         let mut undisturbed = conditions.clone();
         (undisturbed.participation, undisturbed.defence) = Default::default();
         undisturbed.attacks.clear();
         let faults = (!undisturbed.faults.is_empty()).then(|| format!("{:?}", undisturbed.faults));
         let condition_text = (undisturbed != *conditions).then(|| format!("{conditions:?}"));
-        // A baseline's result stores the values of the varied settings, so they enter the key. A federated cell's name
-        // already contains them.
+        // A baseline's result stores the values of the varied settings, so those values enter the key. A federated
+        // cell's name, which is part of its key, already contains the values.
         let includes_settings =
             cell.method != TrainingMethod::Federated && !cell.settings.is_empty();
         let settings = includes_settings.then(|| format!("{:?}", cell.settings));
@@ -240,7 +240,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Runs a cell's federation and records its hyperparameters in `run`. The rounds are then replayed from the job's
-    /// evidence, and `visit` receives each state.
+    /// evidence, and `visit` receives each model state of the replay.
     pub fn federate(
         &self,
         (cell, conditions): (&Cell, &Conditions),

@@ -130,8 +130,8 @@ fn select(plan: Vec<(Cell, Vec<Cell>)>, names: &[String]) -> Result<Vec<Cell>> {
     Ok(chosen)
 }
 
-/// Builds the results. Time ratios are Flower's time divided by Tributary's. Memory is a multiple of the model's size
-/// in float32.
+/// Builds the results. Time ratios are Flower's time divided by Tributary's. Memory is reported as peak resident bytes
+/// divided by the model's size in float32.
 fn summarise(lines: &[Value], peers: bool) -> Value {
     let seconds =
         |fields: Value| by_cohort(matching_lines(lines, &fields), |line| time(line, "round_s"));
@@ -175,7 +175,8 @@ fn summarise(lines: &[Value], peers: bool) -> Value {
     file
 }
 
-/// The fastest kernel's time at the largest dimension, so that caches do not distort the result.
+/// The fastest kernel's time at the largest dimension, in nanoseconds per parameter and mask. At smaller dimensions,
+/// CPU caches would distort the result.
 fn mask_ns(lines: &[Value], bits: u64) -> Option<f64> {
     let masks = || matching_lines(lines, &json!({"bench": "mask", "bits": bits}));
     let largest = masks().filter_map(|line| line["d"].as_u64()).max()?;

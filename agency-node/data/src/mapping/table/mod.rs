@@ -23,11 +23,11 @@ pub struct MappedTable<'a> {
     inner: Box<dyn Table + 'a>,
     mapping: &'a Mapping,
     sources: Vec<ColumnSource<'a>>,
-    /// The positions of the row filter's inputs.
+    /// The positions, in a source row, of the columns that the row filter reads.
     filter_positions: Vec<usize>,
     /// The position and format of each source column that the mapping's `[written]` section declares.
     formats: Vec<(usize, &'a ColumnFormat)>,
-    /// The positions of the person column's inputs.
+    /// The positions, in a source row, of the columns from which the person identifier is derived.
     person_inputs: Option<Vec<usize>>,
     input: Row,
     batches: Batches,

@@ -29,7 +29,7 @@ pub enum Dataset {
     /// table can serve queries only, and needs a --declared-records above that limit. Each job defines how cells are
     /// interpreted; see `dataset check`. In a folder of texts or images, unusable files are listed and all others are
     /// used. If a format such as the decimal mark is ambiguous, the table is refused with the lines to add to its
-    /// mapping. This works while the daemon runs, and its jobs continue.
+    /// mapping. The command works while the daemon runs, and does not interrupt the daemon's jobs.
     Add(add::AddArgs),
     /// Convert a file of SAS, Stata or SPSS to Parquet or CSV, which `dataset add` registers.
     ///
@@ -61,15 +61,16 @@ pub enum Dataset {
     },
     /// Replace the mapping of a registered dataset. Its budget and terms stay as they are.
     ///
-    /// The new mapping must fit the file; otherwise the old one stays. Works beside the running daemon: for a job in
-    /// progress it is as if the file had changed.
+    /// The new mapping must fit the file; otherwise the old one stays. Works beside the running daemon: a new mapping
+    /// affects a job in progress in the same way as a change to the dataset's file.
     Map {
         #[command(flatten)]
         dataset: DatasetArgs,
         /// The new mapping. Without this option the table is read unmapped, and the previous mapping is printed.
         #[arg(long, value_name = "MAPPING.toml")]
         mapping: Option<PathBuf>,
-        /// Keep the mapping that you wrote, and detect the file's format again: accepts a changed export.
+        /// Keep the mapping that you wrote, and detect the file's format again. Use this after an intended change of
+        /// that format.
         #[arg(long, conflicts_with = "mapping")]
         redetect: bool,
     },

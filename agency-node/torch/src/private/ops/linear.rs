@@ -1,7 +1,7 @@
 //! A linear layer over the last dimension: `y = x W^T + b`.
 //!
-//! Let `g_t` be the output gradient at position `t`. A row's gradient is `sum_t g_t x_t^T` for `W` and `sum_t g_t` for
-//! `b`.
+//! For one row of the batch, let `x_t` be the input and `g_t` the output gradient at position `t`, such as a token.
+//! That row's gradient is `sum_t g_t x_t^T` for `W` and `sum_t g_t` for `b`.
 
 use std::sync::LazyLock;
 
@@ -84,7 +84,8 @@ static ONEDNN_IS_FASTER: LazyLock<bool> = LazyLock::new(|| {
 #[cfg(not(target_arch = "x86_64"))]
 static ONEDNN_IS_FASTER: LazyLock<bool> = LazyLock::new(|| false);
 
-/// Returns the per-row gradients of the weight and the bias in factored form, each only if its flag is set.
+/// Returns, for each row of the batch, the gradients of the weight and the bias in factored form, each only if its flag
+/// is set.
 pub(crate) fn gradient_forms(
     input: &Tensor,
     gradient: &Tensor,

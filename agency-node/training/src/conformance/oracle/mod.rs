@@ -80,7 +80,7 @@ impl OracleModel {
         }
     }
 
-    /// Returns the mean squared error, if the network predicts values of the row itself.
+    /// Returns the mean squared error, if the network's targets are features of the row instead of a label.
     fn squared_error(&self, parameters: &[f64], row: &[f32]) -> Option<f64> {
         let Self::Graph(network) = self else { return None };
         let targets = network.targets(row)?;
@@ -116,7 +116,7 @@ fn perceptron(shape: &MlpShape, parameters: &[f64], mut values: Vec<f64>) -> Vec
 }
 
 /// Returns the expected prediction: class or event probabilities, the raw output for numeric and count targets, or the
-/// squared error if the model predicts values of the row itself.
+/// mean squared error if the model's targets are features of the row instead of a label.
 pub(super) fn probabilities(model: &OracleModel, parameters: &[f64], row: &[f32]) -> Vec<f64> {
     if let OracleModel::Cox(cox) = model {
         return vec![cox.probability(parameters, row)];
