@@ -9,7 +9,7 @@ const MAX_LANE_BITS: u32 = 32;
 /// Returns the smallest b in 8..=32 with `n L + tail < 2^(b-1)`, where n is `cohort`, L is `clamp` (the bound on a
 /// node's coordinate before noise), and `tail` bounds the summed noise. The sum over all nodes then lies in
 /// `[-2^(b-1), 2^(b-1))` and is recovered exactly from its value modulo 2^b. Equivalently,
-/// `b = ceil(log2(2 (n L + tail)))`, plus one at a power of two.
+/// `b = ceil(log2(2 (n L + tail)))`, plus one if `n L + tail` is a power of two.
 ///
 /// The bound is rounded up once and its bit length is taken, so that every party gets the same number without a
 /// logarithm.

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use crate::lanes::LaneBits;
 
-/// Lanes that are packed together: 32 lanes of `b` bits are `b` words.
+/// Lanes that are packed together: 32 lanes of `b` bits fill `b` 32-bit words.
 const GROUP_LANES: usize = 32;
 
 /// A machine word that holds one lane.
@@ -83,7 +83,7 @@ pub(crate) fn add<W: Word>(bits: LaneBits, bytes: &[u8], words: &mut [W]) {
 /// of each lane is handled separately, so that no carry crosses into the next lane (Hacker's Delight, 2nd edition,
 /// section 2-18).
 pub(crate) fn add_packed(bits: LaneBits, bytes: &[u8], sum: &mut [u8]) {
-    // 64 lanes fill `bits` words, so the positions of the lanes' highest bits repeat with that period.
+    // 64 lanes fill `bits` 64-bit words, so the positions of the lanes' highest bits repeat with that period.
     let bits = usize::from(bits.bits());
     let mut high_bit_masks = vec![0u64; bits];
     for bit in (1..=64).map(|lanes| lanes * bits - 1) {

@@ -194,8 +194,8 @@ impl ConversationEncoder {
         Ok(self.tokenize_parts(&parts, tokenizer))
     }
 
-    /// Tokenizes the whole text at once, as transformers does. If a message spells out a special token, the parts are
-    /// tokenized one by one instead, so that the special token's name is encoded as plain text.
+    /// Tokenizes the whole text at once, as the Python library `transformers` does. If a message spells out a special
+    /// token, the parts are tokenized one by one instead, so that the special token's name is encoded as plain text.
     fn tokenize_parts(&self, parts: &[ChatPart<'_>], tokenizer: &Tokenizer) -> Vec<MarkedToken> {
         self.tokenize_whole(parts, tokenizer).unwrap_or_else(|| {
             let tokenize = |part: &ChatPart<'_>| {
@@ -224,7 +224,7 @@ impl ConversationEncoder {
         let part_of_byte: Vec<&ChatPart<'_>> =
             parts.iter().flat_map(|part| std::iter::repeat_n(part, part.text.len())).collect();
         let mark = |(token, span): (u32, std::ops::Range<usize>)| {
-            // Tokenizers that trim offsets give a token of spaces an empty span at its end.
+            // Tokenizers that trim offsets give a token of spaces an empty span, located just after those spaces.
             let start = if span.is_empty() { span.start.saturating_sub(1) } else { span.start };
             let covered = part_of_byte.get(start..span.end).unwrap_or_default();
             let is_injected =

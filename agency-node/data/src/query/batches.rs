@@ -112,8 +112,8 @@ impl DecodedColumns {
         columns.map(total).collect()
     }
 
-    /// Adds the rows one at a time, because each is ranked among its person's rows. Returns the number that have a
-    /// person identifier.
+    /// Adds the rows one at a time, because a query with noise samples a limited number of each person's rows. Returns
+    /// the number of rows that have a person identifier.
     #[inline(never)]
     fn add_by_person(
         &mut self,

@@ -42,8 +42,8 @@ async fn full_disk_error_names_the_folder_and_is_temporary() {
     let size_limited =
         Store { pool: Pool::Sqlite(sqlite::open(size_limited).await.unwrap()), ..store.clone() };
     let sum = |bytes| Commit { sum: Some((0, vec![7; bytes])), ..Commit::default() };
-    // Fail more often than the pool has connections, to show that none stays stuck in a transaction that SQLite rolled
-    // back.
+    // Fail more often than the pool has connections, to show that no connection stays stuck in a transaction that
+    // SQLite rolled back.
     for _ in 0..9 {
         let disk_full_error = size_limited.commit("j", &sum(1 << 20)).await.unwrap_err();
         assert_eq!(disk_full_error.failure_cause(), FailureCause::Full, "{disk_full_error}");
@@ -173,5 +173,5 @@ async fn non_database_file_is_rejected_and_left_unchanged() {
     let path = dir.path().join("a.db");
     std::fs::write(&path, b"the contents of an unrelated file that is not a database").unwrap();
     assert!(Store::open(&path).await.is_err());
-    assert!(std::fs::read(&path).unwrap().starts_with(b"something"));
+    assert!(std::fs::read(&path).unwrap().starts_with(b"the contents of an unrelated file"));
 }

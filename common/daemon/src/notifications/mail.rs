@@ -1,4 +1,4 @@
-//! The mail target. Notifications that are pending together are sent in one plain-text message.
+//! Delivery of notifications by mail. Notifications that are pending together are sent in one plain-text message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

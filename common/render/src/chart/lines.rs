@@ -1,4 +1,5 @@
-//! Line charts with interval bands. A line breaks at a missing group, so that no value is implied there.
+//! Line charts with interval bands. A line breaks at each group (position on the horizontal axis) for which its series
+//! has no value, so that no value is implied there.
 
 use super::text_layout::{ticks, truncate_to_width, width};
 use super::{
@@ -9,7 +10,7 @@ use crate::svg::{Scale, Svg, spread};
 /// Maximum number of stacked panels. Each holds one series per colour.
 const MAX_PANELS: usize = 4;
 
-/// Minimum spacing at which every point gets a dot.
+/// Minimum mean horizontal distance between adjacent positions, in SVG units, at which every point gets a dot.
 const MIN_DOT_SPACING: f64 = 9.0;
 
 /// Maximum number of unplotted marks that are listed below the chart.

@@ -50,10 +50,10 @@ pub struct Release {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count_scale: Option<f64>,
     /// L2 sensitivity in integer units: `D = s C (1 + eta) + sqrt(d)`; with adaptive clipping it is `M + sqrt(d)`,
-    /// where `M = sqrt((s C (1 + eta))^2 + (s_b / 2)^2)`. In compact encoding it is the smaller of that and
-    /// `sqrt(M'^2 + d/4 + sqrt(2 ln 10^15) (M' + sqrt(d)/2))`, `M' = M + sqrt(d) 2^-16`, which holds except with
-    /// probability 10^-15 per release. In exact encoding `D = s C`. Here eta is the relative floating-point error of a
-    /// node's sum.
+    /// where `M = sqrt((s C (1 + eta))^2 + (s_b / 2)^2)`. In compact encoding it is the smaller of `M + sqrt(d)` (with
+    /// `s_b = 0` without adaptive clipping) and `sqrt(M'^2 + d/4 + sqrt(2 ln 10^15) (M' + sqrt(d)/2))`,
+    /// `M' = M + sqrt(d) 2^-16`, which holds except with probability 10^-15 per release. In exact encoding `D = s C`.
+    /// Here eta is the relative floating-point error of a node's sum.
     pub sensitivity: f64,
     /// Parameter of one node's discrete Gaussian: `z D / sqrt(h)`, rounded up, at least 3.
     pub sigma_local: f64,
@@ -121,15 +121,17 @@ impl Release {
         self.clamp as f64 >= self.scale * coordinate
     }
 
-    /// Derives a release with `resolution` integer units per root-mean-square coordinate of a clipped unit.
+    /// Derives a release with the scale `s = resolution sqrt(d) / C`, so that the root-mean-square coordinate of a
+    /// contribution of norm C is `resolution` integer units.
     fn derive_at_resolution(resolution: f64, p: &ReleaseParameters) -> Result<Self, DpError> {
         let honest_survivors = p.honest_survivors()?;
         let eta = p.effective_float_error()?;
         let (root_d, n) = ((p.dimension as f64).sqrt(), f64::from(p.cohort));
         let scale = resolution * root_d / p.clip_norm;
         let one_unit = scale * p.clip_norm * (1.0 + eta) * (1.0 + SLACK);
-        // Rounding adds less than one integer unit per coordinate. The product scale * S is itself rounded, by at most
-        // 2^-22 below the clamp's limit of 2^31, on both of two neighbouring sums.
+        // Rounding adds less than one integer unit per coordinate. The product scale * S is itself rounded, with an
+        // error of at most 2^-22 as long as the product is below 2^31, the largest clamp. That error occurs in the sums
+        // of both neighbouring datasets.
         let rounding = root_d * (1.0 + 2.0_f64.powi(-20));
         let count_scale = match p.count_share()? {
             share if share > 0.0 => Some(2.0 * share * scale * p.clip_norm),
@@ -223,12 +225,13 @@ impl Release {
     /// for the release.
     ///
     /// Here v is the variance of the honest noise, and r is `DISCRETISATION_VARIANCE`. Let x be Gaussian around an
-    /// integer with variance `v - r`, and y an integer with probability proportional to `exp(-(y-x)^2 / 2r)`. Its
-    /// normalisation is constant in x up to a factor in `1 +- e`, `e = 2 sum_n exp(-2 pi^2 n^2 r)` (Poisson summation),
-    /// so y is the discrete Gaussian of variance v around the same integer up to `(1+e)/(1-e)` in every probability
-    /// (Peikert, "An efficient and parallel Gaussian sampler for lattices", 2010, theorem 3.1). With r = 4 that is 1 +
-    /// 1e-33. Together with [`discrete_sum_tau`] for the shares, whose sigma is at least 3, a vector of 2^40
-    /// coordinates is off by less than 1e-20, which the rounding margin of the privacy costs (`Price`) covers.
+    /// integer with variance `v - r`, and y an integer with probability proportional to `exp(-(y-x)^2 / 2r)`. The
+    /// normalising sum of these probabilities is constant in x up to a factor in `1 +- e`,
+    /// `e = 2 sum_n exp(-2 pi^2 n^2 r)` (Poisson summation), so y is the discrete Gaussian of variance v around the
+    /// same integer up to `(1+e)/(1-e)` in every probability (Peikert, "An efficient and parallel Gaussian sampler for
+    /// lattices", 2010, theorem 3.1). With r = 4 that is 1 + 1e-33. Together with [`discrete_sum_tau`] for the shares,
+    /// whose sigma is at least 3, the probability of a vector of 2^40 coordinates has a relative error below 1e-20,
+    /// which the rounding margin of the privacy costs (`Price`) covers.
     ///
     /// # Errors
     /// If `honest` is 0, or the fields were changed to invalid values.

@@ -43,7 +43,7 @@ impl UnpublishedColumns {
         let (hidden, shown) = (card_columns(true), card_columns(false));
         let mut unpublished = Self::default();
         for read in columns {
-            // If two names on a card match the same column, it is hidden if either is.
+            // If two names on a card match the same column, the column is hidden if the card hides either name.
             let list = if hidden.has_any_of(read) {
                 &mut unpublished.hidden
             } else if shown.has_all_of(read) {

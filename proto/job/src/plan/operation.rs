@@ -26,14 +26,14 @@ pub struct OperationPlan {
     /// The parameters of sampling, clipping, fixed-point encoding and noise.
     #[serde(flatten)]
     pub mechanism: Mechanism,
-    /// The largest declared record count, for which the per-coordinate clamp and the lane width are sized. Without
-    /// noise, a node omits any further records.
+    /// The largest record count that any one agency declares, for which the per-coordinate clamp and the lane width are
+    /// sized. Without noise, a node omits any further records.
     pub max_records: u64,
     /// Fraction of the privacy units that is held out. Training excludes them, and evaluation uses only them.
     #[serde(skip_serializing_if = "is_default")]
     pub holdout: f64,
     /// Whether evaluation counts each person once, as the mean of their records. Otherwise a person's records are
-    /// summed and clipped to the clip norm, which gives more weight to a person whose records differ.
+    /// summed and clipped to the clip norm, which gives more weight to a person whose records differ from each other.
     #[serde(skip_serializing_if = "is_default")]
     pub counts_once: bool,
     /// The privacy unit that is clipped: a record, a person's records, or the agency's whole contribution.
@@ -50,7 +50,8 @@ pub struct OperationPlan {
     /// derived from values that the job's hash covers.
     #[serde(skip)]
     pub room: Option<f64>,
-    /// The seed of the rotations in compact encoding: the job's hash, which the context already covers.
+    /// The seed of the rotations in compact encoding: the job's hash, which the secure aggregation context (the hash
+    /// that identifies an attempt) already covers.
     #[serde(skip)]
     pub rotation_key: Option<[u8; 32]>,
     /// The manifest version, which the job's hash covers.
@@ -125,8 +126,8 @@ impl OperationPlan {
         self.clip_norm() * state.clip_factor()
     }
 
-    /// Returns the integer units per real unit for a round that starts from `state`. It offsets the adaptive clip norm,
-    /// so the integer sensitivity is constant.
+    /// Returns the integer units per real unit for a round that starts from `state`. In training this scale is
+    /// inversely proportional to the adaptive clip norm, so the integer sensitivity is constant.
     #[must_use]
     pub fn scale_at(&self, state: &ModelState) -> f64 {
         if self.operation.is_training() { self.scale() / state.clip_factor() } else { self.scale() }
@@ -139,7 +140,8 @@ impl OperationPlan {
         noise * (survivors as f64).sqrt() / self.scale()
     }
 
-    /// Returns the noise model of a statistics sum, including at most half a unit of rounding error per agency.
+    /// Returns the noise model of a statistics sum, including at most half an integer unit of rounding error per
+    /// agency.
     pub(crate) fn statistics_noise(&self, survivors: usize) -> Noise {
         if !self.version.scales_by_noise() {
             return Noise::AsInVersion1;

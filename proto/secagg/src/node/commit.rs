@@ -1,5 +1,5 @@
 //! The start and commit phases at a node (R0 and R1 in `PROTOCOL.md`): validate the start of an attempt against the
-//! node's own view, derive the step's keys, draw the seeds and deal the shares.
+//! node's own view, derive the keys of this attempt's ratchet step, draw the seeds and deal the shares.
 
 use rand_core::RngCore;
 use std::collections::BTreeMap;
@@ -37,8 +37,8 @@ impl NodeRound {
     /// must increase. `view` must come from this node's own manifest, state and log. The caller is responsible for
     /// verifying the previous round certificate and enforcing the job's limits.
     ///
-    /// On success `epoch` has moved past the step: store it **before** the
-    /// returned commit is sent. On a fault it is unchanged.
+    /// On success `epoch` has moved past this attempt's ratchet step: store `epoch` **before** the returned commit is
+    /// sent. On a fault `epoch` is unchanged.
     ///
     /// `rng` draws the seeds and the coefficients of the sharing; in FIPS mode the cryptographic module's generator is
     /// used instead.

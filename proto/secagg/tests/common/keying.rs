@@ -1,6 +1,6 @@
 //! A step-by-step key epoch setup, for tests that alter one of its messages. Initially every node has created its
-//! *hello* (public keys and a commitment to its *coin*, a random contribution to the graph), and the aggregator has
-//! received none.
+//! *hello* (public keys and a commitment to its *coin*, a random contribution to the choice of which nodes are peers),
+//! and the aggregator has received no hello.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -105,7 +105,7 @@ impl World {
         NodeSet::from_nodes(n, (0..n).map(NodeIndex).filter(is_connected))
     }
 
-    /// The largest cohort among these nodes that every one of them would accept.
+    /// The largest cohort among these nodes that every member of that cohort would accept.
     fn cohort(&self, facts: &EpochFacts, nodes: &NodeSet) -> Option<NodeSet> {
         let set = facts.openable(&self.aggregator.roster, nodes);
         (set.len() >= usize::from(self.plan.thresholds.u_min)).then_some(set)

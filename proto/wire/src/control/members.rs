@@ -161,7 +161,7 @@ pub enum Revoke {
     Member {
         /// The member to revoke.
         member: Member,
-        /// Whether the user's jobs continue. Otherwise they are ended.
+        /// Whether the jobs that this member submitted continue. Otherwise they are ended.
         keep_jobs: bool,
     },
     /// One certificate, with those that were renewed from it.

@@ -59,7 +59,7 @@ impl FollowUp {
     }
 }
 
-/// Returns a hint if the name of `column` suggests the exposure of a count. The column is never used as one
+/// Returns a hint if the name of `column` suggests the exposure of a count. The column is never used as the exposure
 /// automatically, because a name such as `smoke_exposure` denotes a risk factor.
 pub(crate) fn exposure_hint(column: &Column) -> Option<Decision> {
     let (name, letters) = (&column.name, split_words(&column.name).concat());

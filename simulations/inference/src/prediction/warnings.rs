@@ -6,8 +6,8 @@ use tributary_job::spec::{DataSpec, FeatureSpec};
 
 use super::labelled::{NumberRange, TableObservations};
 
-/// Fraction of out-of-bounds values at which a column is reported. A few new rows always exceed the range of the
-/// training data.
+/// Fraction of out-of-bounds values at which a column is reported. It is above 0 because a few new rows always exceed
+/// the range of the training data.
 const NOTABLE_SHARE_OUTSIDE: f64 = 0.01;
 
 /// Warnings about the model's columns, a line each.

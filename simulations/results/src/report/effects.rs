@@ -43,8 +43,8 @@ pub fn section(s: &Summary) -> Markup {
             h2 { "Feature importance" }
             p { (describe_importance(effects)) }
             p.note {
-                "Permutation importance: by how much the " (loss) " on " (format_thousands(effects.rows)) " rows of the test table, which is "
-                (format_significant(effects.loss)) ", rises when a column's values are shuffled among these rows. Correlated columns share their \
+                "The " (loss) " on " (format_thousands(effects.rows)) " rows of the test table is "
+                (format_significant(effects.loss)) ". A column's permutation importance is the rise in this loss when the column's values are shuffled among these rows. Correlated columns share their \
                  importance. Importance describes the model, not causation. It needs a central test table, as in a \
                  simulation; a real federation has none, and would not show these figures."
             }
@@ -103,7 +103,7 @@ fn describe_importance(effects: &Effects) -> String {
         .take(MAX_NAMED_COLUMNS);
     let names: Vec<&str> = important.map(|importance| importance.column.as_str()).collect();
     match names.as_slice() {
-        [] => "The model predicts these rows no worse without any one of its columns.".to_owned(),
+        [] => "Shuffling a single column never makes the model's test predictions worse.".to_owned(),
         [only] => format!("The model relies on one column: {only}."),
         [first @ .., last] => {
             format!("The model relies on these columns most: {} and {last}.", first.join(", "))
@@ -154,7 +154,7 @@ mod tests {
         let page = section(&Summary { effects: Some(effects()), ..example() }).into_string();
         for part in [
             "relies on these columns most: &lt;age&gt; and city.",
-            "log loss on 2,000 rows of the test table, which is 0.5000",
+            "log loss on 2,000 rows of the test table is 0.5000",
             "a real federation has none",
             "<title>&lt;age&gt;: 0.1250</title>",
             "17.5: 0.2000; 80: 0.7000.",
@@ -175,7 +175,7 @@ mod tests {
         let points = constant_effects.curves.iter_mut().flat_map(|curve| &mut curve.points);
         points.for_each(|point| point.means = vec![0.3]);
         let page = section(&Summary { effects: Some(constant_effects), ..example() }).into_string();
-        assert!(page.contains("no worse without any one of its columns") && !page.contains("NaN"));
+        assert!(page.contains("Shuffling a single column never makes") && !page.contains("NaN"));
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub fn names(root: &Path) -> Result<Vec<String>, SimulationError> {
         return Ok(found);
     }
     found.extend(files(root, &root.join(EVIDENCE))?.into_iter().filter(|name| is_evidence(name)));
-    // A job log beside its manifest is evidence that the user supplied.
+    // If `root` itself holds a manifest, the job log beside it is the user's own file and must not be deleted.
     let is_user_evidence = root.join(MANIFEST).is_file();
     let results = finish::FILES.iter().filter(|name| !is_user_evidence || **name != JOB_LOG_FILE);
     found.extend(results.map(|name| (*name).to_owned()));

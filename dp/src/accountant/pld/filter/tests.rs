@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::super::pld_epsilon;
 use super::*;
 
-/// Maximum ratio of a composition's estimate to its true value.
+/// Maximum ratio of the result of `composed_epsilon` to the composition's true epsilon.
 const MAX_ESTIMATE_RATIO: f64 = 1.003;
 
 fn noise(sampling_rate: f64, noise_multiplier: f64) -> SampledNoise {
@@ -25,9 +25,10 @@ fn composed_epsilon(releases: &[(SampledNoise, u32)], delta: f64) -> f64 {
     pld_epsilon(&uses, delta).unwrap()
 }
 
-/// (sampling rate, noise multiplier, releases, delta, epsilon, maximum ratio of the priced epsilon to it in an account
-/// of epsilon 4), epsilon from dp-accounting 0.6 (`from_gaussian_mechanism`, with connect-the-dots discretisation at an
-/// interval of 1e-4, composed over the releases).
+/// (sampling rate, noise multiplier, releases, delta, exact epsilon, maximum of priced epsilon / exact epsilon). The
+/// priced epsilon is the job's price, converted to epsilon in a privacy budget of epsilon 4. The exact epsilon is from
+/// dp-accounting 0.6 (`from_gaussian_mechanism`, with connect-the-dots discretisation at an interval of 1e-4, composed
+/// over the releases).
 const ORACLE: [(f64, f64, u32, f64, f64, f64); 10] = [
     (1.0, 10.0, 1, 1e-6, 0.396857, 1.03),
     (0.1, 4.0, 200, 1e-6, 1.624252, 1.015),
@@ -51,8 +52,8 @@ fn price_is_a_tight_upper_bound_on_the_exact_epsilon() {
     }
 }
 
-/// If a job ends early, its payment covers its releases, both in its own account and in an account the size of that
-/// payment.
+/// If a job ends early, its payment covers its releases, both in the account (privacy budget) that priced the job and
+/// in an account whose limit equals that payment.
 #[test]
 fn payment_covers_the_releases_of_a_job_that_stops_early() {
     let delta = 1e-6;
@@ -122,7 +123,8 @@ fn limit_converts_back_to_its_epsilon_and_can_only_be_tightened() {
     }
 }
 
-/// Amounts spent in two accounts remain upper bounds under their joint terms.
+/// Amounts spent in two accounts remain upper bounds when they are read as amounts of the single `GaussianLimit` that
+/// `covering` returns.
 #[test]
 fn covering_terms_dominate_both_privacy_profiles() {
     let new = |epsilon, delta| GaussianLimit::new(epsilon, delta).unwrap();

@@ -28,11 +28,11 @@ pub(crate) struct ForestGrower {
 /// The public parameters of a round.
 pub(crate) struct Step {
     pub(crate) learning_rate: f32,
-    /// The agencies' declared records, scaled to the fraction that the round uses.
+    /// The total record count that the agencies declare, times the fraction of records that the round uses.
     pub(crate) records: f64,
-    /// Standard deviation of the noise in each value.
+    /// Standard deviation of the noise in each coordinate of the round's sum.
     pub(crate) noise: f64,
-    /// Upper bound on the standard deviation of the rounding error in each value.
+    /// Upper bound on the standard deviation of the rounding error in each coordinate of the round's sum.
     pub(crate) rounding: f64,
 }
 

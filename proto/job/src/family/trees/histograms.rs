@@ -1,5 +1,5 @@
-//! The training vector of greedy trees: histograms of gradients for the trees that are growing, and the leaves of one
-//! that is complete.
+//! The training vector of greedy trees: histograms of gradients for the trees that are growing, and the per-leaf sums
+//! of the one tree whose splits are all chosen.
 //!
 //! A split can be chosen only when the split above it is known, which takes a round. So `depth + 1` trees are in a
 //! pipeline: the tree at stage `s` has `s` levels, and the round chooses its next level. The tree at stage `depth` gets
@@ -36,8 +36,8 @@ pub struct Histograms {
 pub struct Query {
     /// Position of the column.
     pub column: usize,
-    /// The ascending lower limit of every bucket but the first: a bin for a numeric column, or a rank for a categorical
-    /// one.
+    /// The ascending lower limit of every bucket but the first: a bin index for a numeric column, or a category's rank
+    /// by outcome for a categorical one. Bins are a column's fine subdivision; a bucket merges bins.
     pub(super) thresholds: Vec<u32>,
 }
 
@@ -120,7 +120,7 @@ impl Forest<'_> {
     }
 
     /// Builds a column's query from all distinct cuts if they fit into the buckets, and otherwise from evenly spaced
-    /// quantiles that start at `offset`, in `0..CUTS`.
+    /// quantiles, which are shifted by `offset / CUTS` of their spacing. `offset` is in `0..CUTS`.
     fn query(&self, column: usize, offset: f32) -> Query {
         let categories = self.category_count(column);
         if self.is_small_category(column) {

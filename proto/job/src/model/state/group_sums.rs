@@ -1,4 +1,4 @@
-//! The encoding of the sums that a state keeps: those of a fairness check, or of a statistical analysis.
+//! The encoding of the sums that a model state keeps: those of a fairness check, or of a statistical analysis.
 //!
 //! The sums are part of the state, so the quorum's signature covers them.
 
