@@ -1,4 +1,5 @@
-//! The conversion of one variable: its type, decided from the metadata alone, and the value of each cell.
+//! The conversion of one variable (column) of a SAS, Stata or SPSS file: its type, decided from the metadata alone, and
+//! the value of each cell.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -128,7 +129,7 @@ impl Column {
             format!("column {name:?} has {invalid_dates} dates outside the years 1 to 9999, which are now missing")
         });
         let format = self.unknown_format.as_ref().map(|format| {
-            format!("column {name:?} keeps its codes: no catalog defines its format {format}. Name one with --catalog")
+            format!("column {name:?} keeps its codes: no catalog defines its format {format}. Give a catalog with --catalog")
         });
         [partly_labelled, dates, format].into_iter().flatten().collect()
     }

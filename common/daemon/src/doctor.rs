@@ -1,4 +1,5 @@
-//! The `doctor` report of both daemons: blocking problems, each with the command that fixes it.
+//! The `doctor` report of both daemons (the aggregator and the node): blocking problems, each with the command that
+//! fixes it.
 //!
 //! The checks themselves belong to the daemons.
 

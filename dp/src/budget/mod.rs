@@ -1,5 +1,5 @@
-//! The privacy guarantee of a whole job: the composition of its releases against each adversary, after deducting
-//! failure probabilities and approximation errors from delta.
+//! The privacy guarantee of a whole job: the composition of its releases (noisy sums) against each adversary, after
+//! deducting failure probabilities and approximation errors from delta.
 //!
 //! The result depends only on public parameters, not on the survivors, the samples or the released values.
 
@@ -24,8 +24,8 @@ pub use running_total::RunningEpsilon;
 /// data and its probability is deducted from delta once.
 pub const MASKING_FAILURE: f64 = 1.0 / (1_u64 << 40) as f64;
 
-/// Distinguishing advantage assumed against AES-256, SHA-2, HKDF, X25519, ML-KEM-768 and Ed25519 together, per job. It
-/// is deducted from delta with the factor `1 + e^epsilon`, like every distance between distributions.
+/// Distinguishing advantage assumed against AES-256, SHA-2, HKDF, X25519, ML-KEM-768 and Ed25519 together, per job.
+/// Like every distance between distributions, it is multiplied by `1 + e^epsilon` and then deducted from delta.
 pub const CRYPTO_ADVANTAGE: f64 = MASKING_FAILURE / (1_u64 << 24) as f64;
 
 /// The adversary models. Every guarantee is stated against each of them.
@@ -34,13 +34,15 @@ pub const CRYPTO_ADVANTAGE: f64 = MASKING_FAILURE / (1_u64 << 24) as f64;
 pub enum Adversary {
     /// The public, which sees the sums, with the minimum number of survivors for which nodes unmask a sum.
     Observer,
-    /// The public, assuming that every node survives every round. Statements of format 1 use this model.
+    /// The public, assuming that every node survives every round. Privacy statements of format 1 list this adversary
+    /// instead of `Observer`.
     Public,
     /// The aggregator alone, with the minimum number of survivors.
     Aggregator,
     /// The aggregator with the tolerated colluders among the survivors. The budget ledger charges this case.
     Colluders,
-    /// The aggregator and every other node. Only the victim's own noise share gives protection.
+    /// The aggregator and every node but the one that holds the targeted data. Only that node's noise share gives
+    /// protection.
     EverybodyElse,
 }
 
@@ -63,8 +65,9 @@ impl Adversary {
         }
     }
 
-    /// Returns the description in the wording of releases up to 0.3.0, which `agency-node requests show --json` keeps
-    /// for their jobs. "Budget book" means the privacy budget ledger.
+    /// Returns the description in the wording of Tributary versions up to 0.3.0, which
+    /// `agency-node requests show --json` keeps for jobs from those versions. "Budget book" means the privacy budget
+    /// ledger.
     #[must_use]
     pub fn legacy_description(self) -> &'static str {
         match self {
@@ -92,7 +95,8 @@ impl Adversary {
     }
 
     /// Whether the guarantee relies on secure aggregation. It does not if the adversary sees only the sum, if all other
-    /// nodes have revealed their masks, or if the ledger counts only the noise of the unit's own node.
+    /// nodes have revealed their masks, or if the ledger counts only the noise of the node that holds the privacy
+    /// unit's data.
     pub fn relies_on_masking(self, noise: NoiseScope) -> bool {
         match self {
             Self::Aggregator => noise != NoiseScope::Central,
@@ -128,12 +132,12 @@ pub struct JobPrivacy {
     pub accountant: Accountant,
 }
 
-/// The deductions from delta before conversion to epsilon. The parts sum to at most delta.
+/// The deductions from delta before conversion to epsilon. The four deductions and `remaining` sum to at most delta.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeltaTerms {
-    /// Probability that rounding exceeds the sensitivity bound, summed over the releases. It is 0 unless the encoding
-    /// is compact.
+    /// Probability that rounding exceeds the sensitivity bound, summed over the releases. It is 0 unless a release uses
+    /// the compact encoding (coarse quantisation).
     pub rounding: f64,
     /// The noise sampler's error: `(1 + e^epsilon) * sum over releases of h * d * TV`, for h honest noise shares, d
     /// coordinates and a total variation distance TV per sample.
@@ -144,7 +148,7 @@ pub struct DeltaTerms {
     pub cryptography: f64,
     /// Epsilon at which the factor `1 + e^epsilon` was taken; not below the guarantee's epsilon.
     pub at_epsilon: f64,
-    /// The remaining delta', which is used for the conversion.
+    /// The delta that remains after the deductions. The accountant computes epsilon at this delta.
     pub remaining: f64,
 }
 

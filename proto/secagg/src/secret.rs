@@ -64,7 +64,8 @@ secret32! {
     ShareKey;
     /// Key of the MACs by which two nodes prove to each other that they acknowledged the survivor manifest.
     AckKey;
-    /// `b_u`, seed of a node's self mask under one context.
+    /// `b_u`, seed of a node's self mask for one attempt's context (the hash of everything that the attempt depends
+    /// on).
     SelfSeed;
     /// `z_u`, the seed that encrypts a node's edges for one attempt. The aggregator reconstructs it if the node drops
     /// out.

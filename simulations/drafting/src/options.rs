@@ -53,7 +53,8 @@ pub struct Options {
     /// The column that identifies a person with several rows. The privacy unit is then the person.
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// Use a column that would be left out. For the target, keep rare classes and extreme values. Repeatable.
+    /// Use a column that would otherwise be left out. If COLUMN is the target, keep its rare classes and extreme
+    /// values. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub keep: Vec<String>,
     /// Leave a column out. Repeatable.
@@ -132,7 +133,7 @@ impl Roles {
         };
         let conflict = |name: &str, first: &str, second: &str| {
             SimulationError::Settings(format!(
-                "{first} and {second} both name column {name:?}: leave one out"
+                "{first} and {second} both name column {name:?}: name it in only one of these options"
             ))
         };
         let exclusive = [

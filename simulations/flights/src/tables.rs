@@ -54,7 +54,7 @@ pub type Weather = [String; 9];
 pub struct Plane {
     /// Year in which it was made.
     pub year: Option<u16>,
-    /// Seats, number of engines and their type.
+    /// The number of seats, the number of engines and the engine type.
     pub cells: [String; 3],
 }
 

@@ -1,6 +1,6 @@
-//! Tests that agencies' published policy limits shape drafted jobs and cause jobs that exceed them to be rejected at
-//! submission, and that the researcher is notified. A study is an approved data access request with its own epsilon
-//! limit.
+//! Tests that `job new` drafts jobs within the agencies' published policy limits, that a job over those limits is
+//! rejected at submission, and that the researcher is notified of study approvals and finished jobs. A study is an
+//! approved data access request with its own epsilon limit.
 
 #![allow(clippy::unwrap_used)]
 

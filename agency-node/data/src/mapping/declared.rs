@@ -7,9 +7,9 @@ use crate::source::column_format::ColumnFormat;
 use crate::source::{ColumnType, ColumnTypes, column_key};
 
 impl Mapping {
-    /// Returns the name and declared format of each source column that has one, keyed by [`column_key`]. A `[written]`
-    /// section takes precedence over rules and expressions. If rules and expressions disagree, the returned format is
-    /// empty, and each rule or expression applies its own format.
+    /// Returns the name and declared format of each source column that has one, keyed by [`column_key`]. A format in
+    /// the mapping's `[written]` section takes precedence over formats in column rules and expressions. If rules and
+    /// expressions disagree, the returned format is empty, and each rule or expression applies its own format.
     pub(crate) fn declared_formats(&self) -> BTreeMap<String, (String, ColumnFormat)> {
         let rule_formats = self.columns.values().flat_map(|rule| rule.declared_formats());
         let filter_formats = self.row_filter.iter().flat_map(|rows| rows.declared_formats());

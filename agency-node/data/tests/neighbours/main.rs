@@ -2,8 +2,8 @@
 //!
 //! The noise is calibrated to one row. So either one table of a pair must be refused, or a query's sums must differ by
 //! at most the sensitivity and the training records by at most one record. This must hold if both tables are
-//! registered, if the row is added after registration, and if the file has since been re-exported in another format.
-//! All random choices are seeded.
+//! registered, if the row is added after registration, and if the file has since been re-exported with column `x`
+//! written in another notation. All random choices are seeded.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 

@@ -1,5 +1,6 @@
 //! The entries of the privacy budget ledger. They contain only public parameters, so a node that withdraws from a job
-//! for lack of budget reveals nothing about its data.
+//! for lack of budget reveals nothing about its data. An *account* holds the budget of one or more datasets, and
+//! measures Renyi divergence at one order, `BudgetLimit::order`.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ pub enum BudgetEntry {
     Registered {
         /// The dataset.
         dataset: String,
-        /// The account's terms.
+        /// The account's limit, Renyi order and privacy unit.
         limit: BudgetLimit,
     },
     /// An account's limit is lowered. It is never raised.
@@ -28,8 +29,8 @@ pub enum BudgetEntry {
         /// The new epsilon limit.
         epsilon: f64,
     },
-    /// Spending is absorbed from another ledger of this agency: that of a concurrently running copy of the node
-    /// directory, or of an earlier enrolment.
+    /// Spending from another ledger of this agency is added to this ledger. The other ledger is that of a concurrently
+    /// running copy of the node directory, or of an earlier enrolment.
     Absorbed {
         /// The dataset.
         dataset: String,
@@ -61,7 +62,7 @@ pub enum BudgetEntry {
         dataset: String,
         /// A dataset of the remaining account, which takes over the spending of both.
         with: String,
-        /// The terms of the merged account.
+        /// The merged account's limit, Renyi order and privacy unit.
         limit: BudgetLimit,
     },
     /// Budget is reserved for a job.
@@ -70,7 +71,7 @@ pub enum BudgetEntry {
         dataset: String,
         /// The job's hash, hex.
         job: String,
-        /// The terms of the reservation.
+        /// The releases (noisy sums) that the job may make, and their privacy costs.
         grant: Grant,
         /// The hex hash of the study that the job names.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -166,8 +167,8 @@ pub struct ChargeEntry {
     pub ctx: String,
     /// Hash of the masked vector, hex. It is never a hash of the unmasked vector.
     pub payload: String,
-    /// In mode `none`, a keyed digest of the vector, used to check that a repeated round sends the same vector. Empty
-    /// in other modes and in jobs of manifest version 1.
+    /// In mode `none`, a keyed digest of the unmasked vector, used to check that a repeated round sends the same
+    /// vector. Empty in other modes and in jobs of manifest version 1.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub vector: String,
     /// Whether the attempt is an empty one: its vector is all zeros, so it costs nothing and uses no reserved release.
@@ -215,7 +216,7 @@ pub const CHARGED: &str = "budget-charged";
 /// Entry kind that marks an attempt as completely sent.
 pub const SENT: &str = "budget-sent";
 
-/// The budget that one study's jobs have committed in another ledger.
+/// The budget that one study's jobs have spent or reserved in another ledger.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StudyCost {

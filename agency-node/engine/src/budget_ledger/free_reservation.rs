@@ -1,8 +1,8 @@
-//! Frees an unused reservation, so that another job can use the budget first. "Release" in this module's names means
-//! freeing a reservation, not invoking the privacy mechanism.
+//! Frees an unused reservation, so that another job can use the budget first. The ledger entry is called `Released`,
+//! but has nothing to do with releasing a noisy sum.
 //!
-//! This is equivalent to closing a job without charges, except that the job may reserve again. The later reservation
-//! passes the same checks as any other, so the account's limit holds whichever job runs first.
+//! Freeing a reservation is equivalent to closing a job without charges, except that the job may reserve again. The
+//! later reservation passes the same checks as any other, so the account's limit holds whichever job runs first.
 
 use tributary_ledger::Entry;
 use tributary_secagg::Identity;
@@ -11,7 +11,8 @@ use super::account::BudgetAccount;
 use super::reservation::Reservation;
 use super::{BudgetEntry, BudgetError, BudgetLedger};
 
-/// Reservations that are temporarily removed while an offer is checked, each with its account and job.
+/// Reservations that are temporarily removed while the node checks another job that it has been offered, each with its
+/// account and job.
 #[must_use = "the reservations are lost unless they are put back"]
 pub(crate) struct SuspendedReservations(Vec<(String, String, Reservation)>);
 

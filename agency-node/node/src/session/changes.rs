@@ -5,11 +5,13 @@ use super::SessionResources;
 use crate::state::ledger_handover;
 use crate::stop::Stopping;
 
-/// Hands the ledger to the command, and then applies its changes to the engine. Returns `false` if the node must stop
-/// first, in which case it must write nothing more.
+/// Hands the ledger to the command, and then applies the command's changes to the engine. Returns `false` if the daemon
+/// is asked to stop before the command has finished. The daemon then lacks the ledger's lock and must write nothing
+/// more.
 ///
 /// # Errors
-/// Fails on storage errors, or if the ledger no longer extends its previous head.
+/// Fails on storage errors, or if the stored ledger no longer starts with the entries that the engine had before the
+/// pause.
 pub async fn pause(resources: SessionResources<'_>, stop: &mut Stopping) -> anyhow::Result<bool> {
     let SessionResources { engine, storage, operator, gate, directory: (dir, lock), .. } =
         resources;

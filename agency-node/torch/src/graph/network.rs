@@ -35,7 +35,8 @@ pub struct Interpreter {
 struct FrozenValues {
     /// For each value, whether it depends only on the record and on frozen tensors.
     is_frozen: Vec<bool>,
-    /// Indices of the frozen values that the non-frozen steps read. Only these are cached.
+    /// Indices of the frozen step results that a non-frozen step reads or that are the network's output. Only these are
+    /// cached.
     cached: Vec<usize>,
     cache: FrozenCache,
 }

@@ -1,8 +1,8 @@
 //! The sum of the privacy units' gradients, weighted by their clip factors, using only tensor operations. It serves
 //! networks on a GPU, whose memory `kernels.rs` cannot read, and f64 test oracles.
 //!
-//! Units are processed one at a time with identical shapes, so they are independent of each other. Only norms and the
-//! final sums leave the device.
+//! Units are processed one at a time with identical shapes, so no unit affects another unit's gradient. Only norms and
+//! the final sums leave the device.
 
 use tch::{Kind, Tensor};
 
@@ -10,7 +10,8 @@ use super::ops::GradientForm;
 use super::sums::Sums;
 use super::{ParameterId, PerSampleError};
 
-/// One parameter's shape and the factors of its per-unit gradients.
+/// One parameter's shape and its per-unit gradients in factored form, such as the two sides of an outer product. These
+/// factors are unrelated to clip factors.
 pub(super) struct ParameterFactors {
     pub(super) id: ParameterId,
     pub(super) shape: Vec<i64>,

@@ -57,7 +57,7 @@ pub(super) fn cases(config: &SuiteConfig<'_>) -> Vec<Case> {
 }
 
 /// Builds a case with the model's initial parameters. A survival model gets random parameters instead, because its
-/// initial ones cannot distinguish records.
+/// initial parameters give every record the same prediction.
 fn case(config: &SuiteConfig<'_>, (model, inputs, outputs): &Model) -> Case {
     let trainer = (config.make)(model, *inputs, *outputs);
     let mut parameters =
@@ -102,7 +102,7 @@ impl Case {
             }
             // A survival label is the observed time, negated if the record is censored.
             (_, Some(horizon)) => random.uniform_symmetric(horizon * 1.3),
-            // A count label has two values: the scaled count, then the offset.
+            // A count label has two values: the scaled count, then the exposure's offset on the log scale.
             (LabelKind::Count, None) if at.is_multiple_of(2) => random.below(5) as f32 / 4.0,
             (LabelKind::Count | LabelKind::Number, None) => random.uniform_symmetric(1.5),
         };
@@ -139,7 +139,8 @@ impl Case {
 
     /// Number of predicted values per row.
     pub(super) fn prediction_width(&self) -> usize {
-        // A model that predicts values of the row itself has no outputs, and reports one mean squared error per row.
+        // A model that predicts values of the row itself, such as an autoencoder, has `outputs == 0`, and reports one
+        // mean squared error per row.
         self.outputs.max(1)
     }
 

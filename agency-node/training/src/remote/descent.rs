@@ -1,4 +1,4 @@
-//! Packs consecutive batches of gradient descent into calls to a trainer program.
+//! Packs consecutive batches of gradient descent into calls to a trainer that runs as a separate program.
 
 use crate::batch::{Batch, Rows};
 use crate::trainer::{Batches, TrainerError};

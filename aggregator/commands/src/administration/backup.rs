@@ -35,7 +35,7 @@ pub enum Backup {
         /// Include the secret keys. Anyone with such a file can act as the aggregator, so protect it like the keys.
         #[arg(long)]
         with_keys: bool,
-        /// Make an incremental backup of the changes since this backup, or since the newest one in this folder. Where
+        /// Make an incremental backup of the changes since the backup FILE, or since the newest backup in DIR. Where
         /// that is not possible, a full backup is made and the reason is printed.
         #[arg(long, value_name = "FILE|DIR")]
         base: Option<PathBuf>,
@@ -90,7 +90,7 @@ async fn create(
     if !with_keys {
         println!(
             "the backup omits ca-key.pem and signing-key.hex: keep a copy of them in your secret store, and copy \
-             ca-key.pem again whenever the certificate authority is rotated. Add release-key.pem once a release has \
+             ca-key.pem again whenever the certificate authority is rotated. Also copy release-key.pem once a release has \
              been signed"
         );
         if backup::was_made_during_rotation(&created.contents) {
@@ -164,7 +164,7 @@ async fn restore(file: &Path, dir: &DataDirArg, keys: Option<PathBuf>) -> anyhow
         if agencies.len() == 1 { "agency" } else { "agencies" },
         format_count(jobs.len(), "job")
     );
-    println!("  members enrolled since then need a new token; repeat any later revocations");
+    println!("  members enrolled since the backup need a new token; repeat any revocations made since the backup");
     println_hint!(
         "  `aggregator audit verify FILE` lists the lost audit events; FILE is a newer copy of the audit log"
     );
@@ -176,7 +176,7 @@ async fn restore(file: &Path, dir: &DataDirArg, keys: Option<PathBuf>) -> anyhow
         let status = JobStatus::from_job(&StoredJob::new(job.clone()));
         println!(
             "  {} was at round {} of {}: it resumes unless its agencies are at a later round. In that case it waits, \
-             and keeps its slot at those agencies, until you restore a newer backup or cancel it",
+             and keeps its slot at those agencies, until you restore a newer backup or cancel the job",
             job.id, status.round, status.rounds
         );
     }

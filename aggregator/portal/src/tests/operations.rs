@@ -13,7 +13,7 @@ fn section<'a>(page: &'a str, heading: &str) -> &'a str {
     after.split("</section>").next().unwrap()
 }
 
-/// Enrols an agency whose certificate was issued `lifetime` days before its end.
+/// Enrols an agency whose certificate was issued `lifetime` days before it expires at `ends_at`.
 async fn enrol(store: &Store, agency: &str, seed: u8, ends_at: i64, lifetime: i64) {
     store.put_token(&[seed; 32], agency, i64::MAX).await.unwrap();
     let certificate = NewCertificate {

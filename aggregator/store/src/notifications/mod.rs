@@ -32,7 +32,7 @@ pub struct Notification {
     pub project: String,
     /// The agency that decided on the study, or empty.
     pub agency: String,
-    /// The dataset.
+    /// The dataset of the job or study.
     pub dataset: String,
     /// The description of the event.
     pub text: String,
@@ -50,7 +50,7 @@ pub enum Event {
         /// The job's submitter.
         submitter: String,
     },
-    /// An agency has a new answer to a study.
+    /// An agency has sent a new response, such as an approval or refusal, to the request for a study.
     StudyAnswered {
         /// The study's hash.
         study: [u8; 32],

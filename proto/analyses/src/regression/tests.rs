@@ -61,7 +61,8 @@ fn table(rows: &[Row], rows_per_unit: usize) -> Table {
     table
 }
 
-/// Sums are never clipped here, so the tests see what the method itself sends.
+/// Returns the sum of the round that follows the `earlier` sums. The summation does not clip the privacy units'
+/// vectors, so the tests see the vectors exactly as the regression computes them.
 fn sum_round(
     model: &Regression,
     context: &Context,
@@ -316,7 +317,7 @@ fn outliers_that_the_histogram_misses_are_kept_if_the_bounds_are_wide() {
 }
 
 /// Fits a linear model to 5,000 rows whose outcome has the bounds 0 and 2,000. The outcome is `transform` of a standard
-/// normal draw, tripled in the fifth of the rows that have `x = 1`.
+/// normal draw, tripled in the 1,000 rows that have `x = 1`.
 fn fit_costs(transform: fn(f64) -> f64, random: &mut Random) -> Fit {
     let (model, mut context) = (model(Family::Linear, &["x"]), context(false, None));
     context.variables[0].kind = VariableKind::Number { min: 0.0, max: 2000.0 };
@@ -338,8 +339,8 @@ fn noisy_score_gets_a_larger_share_within_the_same_sensitivity() {
     let row = |index: u32| [libm::exp(1.5 * random.normal()), f64::from(index % 2), 0.0, 1.0];
     let rows: Vec<Row> = (0..20_000).map(row).collect();
     let sums = publish(&model, &context, &table(&rows, 1), 16.0, &mut random);
-    // The sixth round is the first of those that are averaged into the estimate. This row's score exceeds the clip
-    // norm.
+    // The sixth round is the first of those that are averaged into the estimate. This row's score (its gradient of the
+    // log-likelihood) exceeds the clip norm.
     let values = sum_round(&model, &context, &sums[..5], &table(&[[2000.0, 1.0, 0.0, 1.0]], 1));
     let squared_norm = |part: &[f64]| part.iter().map(|value| value * value).sum::<f64>();
     let score_share = squared_norm(&values[scores::SCORE..][..2]);

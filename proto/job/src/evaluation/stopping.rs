@@ -60,7 +60,8 @@ pub struct SelectionRules {
     pub min_improvement: Option<f64>,
     /// Which state is released.
     pub keep: Keep,
-    /// The binning scheme. Only whether it is binary is serialised; the manifest version determines the rest.
+    /// The binning scheme. Only whether the bins are those of a binary classifier is serialised; the manifest version
+    /// determines the rest.
     #[serde(rename = "binary", serialize_with = "as_binary")]
     pub bins: Bins,
     /// Fixed-point scale: the integer value that represents one record in a sum.

@@ -84,8 +84,8 @@ impl Plan {
         (min_bytes, min_bytes + clip + sums + evaluations)
     }
 
-    /// Decodes a state's canonical bytes. Its validity is established by its certificate, [`Plan::check_evaluations`]
-    /// and [`Plan::check_fairness`].
+    /// Decodes a state's canonical bytes. To establish that the state is valid, the caller must also verify its
+    /// certificate and call [`Plan::check_evaluations`] and [`Plan::check_fairness`].
     ///
     /// # Errors
     /// If no state of this job has such a shape.

@@ -55,7 +55,8 @@ impl Measures {
         self.used = 0;
     }
 
-    /// Evaluates the batch's new dictionary entries.
+    /// Updates the missing-value flags and factor values for a batch. Columns are dictionary-encoded, and only cell
+    /// values that are new in a dictionary are evaluated.
     pub(super) fn update(&mut self, columns: &Columns<'_>) {
         for (column, missing) in &mut self.missing {
             missing.update(columns, |row| value_at(row, *column) == CellValue::Missing);
@@ -65,8 +66,9 @@ impl Measures {
         }
     }
 
-    /// Writes each row's [`Term::value`] times the weight where `holds` is true, and 0 elsewhere. Must be called for
-    /// all measures in order.
+    /// Writes each row's [`Term::value`] times `weight` into `steps`, or 0 for a row whose flag in `holds` is false.
+    /// For each batch, this must be called once per measure, in the query's order, because each product uses the next
+    /// of a row's random numbers.
     #[inline(never)]
     pub(super) fn compute_steps(
         &mut self,

@@ -1,4 +1,5 @@
-//! Tests of attribution: the sensitivity of a contribution, and end-to-end agreement with retraining.
+//! Tests of attribution, which estimates how a fairness gap would change without each agency: the sensitivity of a
+//! record's contribution, and end-to-end agreement with retraining.
 
 use super::*;
 use crate::Job;
@@ -79,7 +80,7 @@ fn table() -> Vec<Record> {
     places.map(|(agency, index)| record(agency, index)).collect()
 }
 
-/// How much higher the mean probability of positive men is than that of positive women.
+/// The mean predicted probability of men with a positive label, minus that of women with a positive label.
 fn gap(model: &Model, table: &[Record]) -> f64 {
     let mean = |sex: u8| {
         let group = table.iter().filter(|record| record.sex == sex && record.label);
@@ -89,8 +90,8 @@ fn gap(model: &Model, table: &[Record]) -> f64 {
     mean(1) - mean(0)
 }
 
-/// Attribution matches retraining even when training clips 28 % of the records. Ignoring clipping would then cause an
-/// error of 0.005.
+/// Attribution matches retraining even when training clips the gradients of 28 % of the records. Ignoring clipping
+/// would then cause an error of 0.005.
 #[test]
 fn attribution_matches_retraining_without_the_agency() {
     for clip_norm in [100.0, 1.0] {
@@ -219,7 +220,8 @@ fn score_uses_the_clipped_gradient_from_version_8() {
         let influence = Influence { direction: vec![0.0, 0.0, 0.0, 2.0], max_score: 10.0 };
         let scores =
             Scores { influence: Some(influence), ..Scores::from_job(&job, &state).unwrap() };
-        // The input has norm 2, so its trailing 1 is normalised to 0.5. The gradients have norms 1.6 and 0.4.
+        // With a 1 appended for the bias, `x` has norm 2, so that 1 is normalised to 0.5. The gradient has norm 1.6 for
+        // a negative label and 0.4 for a positive one.
         let found = [false, true].map(|label| scores.score(&x, 0.8, label));
         let expected = [clipped, -0.2];
         let is_close =
@@ -228,7 +230,8 @@ fn score_uses_the_clipped_gradient_from_version_8() {
     }
 }
 
-/// The state before the attribution round, after a direction round without a solution.
+/// The state before the attribution round, after a direction round whose sum (a Hessian and a gradient) is all zeros,
+/// so that no influence direction can be solved for.
 fn before_attribution(job: &Job) -> ModelState {
     let mut state = job.initial_state();
     while let Some(planned) = job.plan().next(&state).filter(|p| !p.operation.is_by_agency()) {

@@ -270,7 +270,8 @@ fn release_names_agencies_only_if_the_job_permits_it() {
     }
 }
 
-/// The bill of materials has one interval per metric.
+/// The bill of materials has room for only one confidence interval per metric. It must be the interval that holds for
+/// all evaluations simultaneously.
 #[test]
 fn bom_states_the_interval_that_covers_all_evaluations() {
     let (lineage, mut card): (Lineage, ModelCard) =
