@@ -122,7 +122,7 @@ impl LossyRelay {
         self.state.bytes_up.load(Ordering::Relaxed)
     }
 
-    /// Connections so far.
+    /// Number of connections relayed so far, including closed ones.
     pub fn connections(&self) -> u32 {
         self.state.connections.load(Ordering::Relaxed)
     }

@@ -67,7 +67,7 @@ impl Drop for CertificateRenewal {
 /// Loads the current private key, certificate chain and CA certificates.
 ///
 /// # Errors
-/// If a file is missing, readable by others or malformed.
+/// If a file is missing or malformed, or other users can read the private key.
 pub fn load(dir: &Path, own_tls: Option<&OwnTls>) -> anyhow::Result<NodeCredentials> {
     let Some(own_tls) = own_tls else { return Ok(NodeCredentials::load(dir)?) };
     Ok(NodeCredentials {

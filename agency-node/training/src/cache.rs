@@ -1,8 +1,8 @@
 //! A size-limited cache of the output of a network's frozen layers for each record.
 //!
-//! A value depends only on one record and the public base model, so the cache changes no result. Its contents do affect
-//! a round's duration, which could reveal which records were sampled. A node therefore fills the cache in table order,
-//! and disables writes while it processes a round's secret sample. Simulations let every call write.
+//! A value depends only on one record and the public base model, so the cache changes no result. The cache's contents
+//! do affect a round's duration, which could reveal which records were sampled. A node therefore fills the cache in
+//! table order, and disables writes while it processes a round's secret sample. Simulations never disable writes.
 
 use std::collections::HashMap;
 use std::hash::Hash;

@@ -17,7 +17,7 @@ pub struct Context {
     pub is_exact: bool,
 }
 
-/// The size of an analysis. All rounds have the same length and the same privacy cost.
+/// The size of an analysis. All rounds have the same vector length and the same privacy cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
     /// The number of secure aggregation rounds.
@@ -29,7 +29,7 @@ pub struct Shape {
 /// The sum of one round over all agencies that took part in it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PublishedSum {
-    /// The sum of the units' contributions plus noise; it has [`Shape::length`] values.
+    /// The sum of the privacy units' contributions plus noise; it has [`Shape::length`] values.
     pub values: Vec<f64>,
     /// The standard deviation of the independent noise in each value; 0 for exact sums.
     pub noise: f64,

@@ -1,8 +1,8 @@
 //! The privacy statement of a run, based on the budget that its agencies reserved.
 //!
 //! The job log is written by the aggregator, which is an adversary and could omit attempts. The claims therefore use
-//! the maximum that the plan lets nodes charge. The job log must not show more; the attempts that it does show are
-//! reported in the summary.
+//! the maximum number of attempts that the plan lets nodes charge. The job log must not show more attempts than that;
+//! the attempts that it does show are reported in the summary.
 
 use std::path::Path;
 

@@ -14,8 +14,8 @@ pub struct Summary {
     pub kills_of_the_aggregator: u32,
     /// Number of times that all processes were killed at once.
     pub kills_of_all_at_once: u32,
-    /// Duration of each forced takeover, in which the aggregator process that ran the job was alternately suspended or
-    /// killed. These do not count as kills.
+    /// Duration of each forced takeover, in which another aggregator process takes over a job. The process that ran the
+    /// job is suspended in the first takeover, killed in the second, and so on. Takeovers do not count towards `kills`.
     pub takeover_seconds: Vec<f64>,
     /// Where models and sums were kept: `bucket`, `folder` or `database`.
     pub object_store: &'static str,
@@ -33,9 +33,11 @@ pub struct Summary {
     pub wrong_sums: u32,
     /// Certified rounds that are missing from the job log, and rounds that a failed job did not reach.
     pub lost_rounds: u64,
-    /// Duplicate charges, charges for impossible attempts, and reservations that were never released.
+    /// Duplicate charges, charges for attempts that cannot have run according to the job log, and reservations that
+    /// were never released.
     pub overcharged: u64,
-    /// Vectors in a certified sum, or noted as sent, without a charge.
+    /// Vectors that have no charge in their agency's budget ledger, although they are in a certified sum or the ledger
+    /// records them as sent.
     pub undercharged: u64,
     /// Largest difference of a parameter from the undisturbed model.
     pub model_distance: f64,

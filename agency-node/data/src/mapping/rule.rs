@@ -22,7 +22,8 @@ pub(super) struct Rule {
     date: Option<(String, Option<u16>)>,
     codes: Option<CodeTable>,
     decimal: Option<char>,
-    /// Whether `[written]` declares a date pattern for an input, whose dates then arrive in ISO 8601 form.
+    /// Whether the mapping's `[written]` section declares a date pattern for an input column, whose dates then arrive
+    /// in ISO 8601 form.
     pub(super) has_dates: bool,
     /// The dataset's time zone.
     pub(super) zone: Zone,
@@ -85,7 +86,7 @@ impl Rule {
             (None, scale, offset) => Some((scale.unwrap_or(1.0), offset.unwrap_or(0.0))),
         };
         if linear.is_some_and(|(a, b)| !a.is_finite() || !b.is_finite() || a == 0.0) {
-            return Err("scale must be finite and not 0, offset finite".into());
+            return Err("scale must be finite and not 0, and offset must be finite".into());
         }
         check_date(fields.date.as_deref(), fields.first_year)?;
         if fields.date.is_some() && (linear.is_some() || fields.decimal.is_some()) {
@@ -97,7 +98,7 @@ impl Rule {
         let codes = match (fields.values, fields.default, fields.keep_others) {
             (None, None, false) => None,
             (None, ..) => {
-                return Err("default and keep_others require values".into());
+                return Err("default and keep_others require a code table: set `values`".into());
             }
             (Some(_), Some(_), true) => {
                 return Err("set either default or keep_others, not both".into());
@@ -215,8 +216,8 @@ impl Rule {
                             .into_iter()
                             .for_each(|number| out.override_number(at, number));
                         // A JSON array is passed on only if the rule merely renames the column. A code table or a
-                        // format cannot be applied to an array, which would therefore expose values that the rule
-                        // hides from jobs.
+                        // format cannot be applied to an array, so passing the array on under any other rule would
+                        // expose values that the rule hides from jobs.
                         let list = positions
                             .first()
                             .and_then(|position| row.list(*position))

@@ -1,8 +1,8 @@
 //! A text classifier that caches the output of the blocks below the first adapter.
 //!
 //! Those blocks are frozen, so their output depends only on the text, and training runs only the remaining blocks. Each
-//! text is computed separately and without padding, so it cannot depend on another. In shapes, `B` is the batch size
-//! and `T` the number of token positions.
+//! text is computed separately and without padding, so its cached output cannot depend on other texts in the batch. In
+//! shapes, `B` is the batch size and `T` the number of token positions.
 
 use tch::{Tensor, no_grad};
 

@@ -18,8 +18,8 @@ use crate::trainer::ClippedSum;
 /// cannot overflow.
 pub(super) const FIXED_POINT_SCALE: f64 = (1u64 << 28) as f64;
 
-/// A unit's maximum contribution to one value of the sum. It allows 1 per record for a unit with the maximum number of
-/// records.
+/// A unit's maximum contribution to one value of the sum. A unit has at most 256 records, so each of them can
+/// contribute 1.
 const MAX_CONTRIBUTION: f64 = 256.0;
 
 /// The candidate trees and settings of one round's sum.
@@ -184,7 +184,7 @@ impl<'a> LeafSum<'a> {
     }
 
     /// Adds single-record privacy units. A record's vector is its gradient times its leaves' coefficients in the
-    /// contrasts (the leaf features), so its norm is the gradient's norm times the leaf features' norm.
+    /// contrasts (the leaf features), so the vector's norm is the gradient's norm times the leaf features' norm.
     fn add_single_record_units(
         &self,
         records: &CachedRecords,

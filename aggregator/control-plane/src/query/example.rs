@@ -6,8 +6,8 @@ use tributary_sql::ParsedQuery;
 /// Maximum number of groups in an example.
 const MAX_GROUPS: usize = 20;
 
-/// Returns a query that counts rows and averages the first numeric column, grouped by the first column with few values.
-/// Returns `None` if it does not parse.
+/// Returns a query that counts rows and averages the first numeric column, grouped by the first categorical column with
+/// 2 to `MAX_GROUPS` values. Returns `None` if the query does not parse.
 pub fn example(card: &DatasetCard) -> Option<String> {
     // Retry with quoted names, in case one is an SQL keyword.
     let candidates = [false, true].map(|always_quote| write_sql(card, always_quote));

@@ -359,7 +359,7 @@ impl Federation {
         self.run(100_000);
     }
 
-    /// Releases the job's hold.
+    /// Undoes `Coordinator::hold`, so that the job may start attempts and key agreements again.
     pub fn release_hold(&mut self) {
         let effects = self.coordinator.release_hold(self.now);
         self.carry_out(effects);

@@ -48,7 +48,7 @@ impl OutputFolder {
                 existing.display()
             );
         }
-        // Without a readable index, every existing file is treated as the user's.
+        // Without a readable index, every existing file counts as not written by this command.
         let written = fs::read(root.join(INDEX_FILE))
             .ok()
             .and_then(|bytes| serde_json::from_slice(&bytes).ok())

@@ -1,9 +1,9 @@
 //! The running estimate of a recalibration: Newton steps on noisy sums, each damped as in a Kalman filter.
 //!
-//! Every coefficient has a variance. A step is multiplied by the gain
-//! `variance / (variance + variance of the step's noise)`, so exact sums give a full step and very noisy sums leave the
-//! model nearly unchanged. The code uses only `+ - * /` on f64 in a fixed order, so that all parties get bit-identical
-//! results.
+//! A recalibration replaces each score by `scale * score + shift`. Every coefficient (the scale, and one shift per
+//! output) has a variance. A step is multiplied by the gain `variance / (variance + variance of the step's noise)`, so
+//! exact sums give a full step and very noisy sums leave the model nearly unchanged. The code uses only `+ - * /` on
+//! f64 in a fixed order, so that all parties get bit-identical results.
 
 use super::{DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, NUMBER_RANGE, Response, SLOPE_WEIGHT, Statistic};
 use crate::arithmetic::ln_ratio;
@@ -19,10 +19,11 @@ const NUMBER_SHIFT_PRIOR: f64 = 0.1;
 /// Standard deviation of the relative error of the scale before the first round.
 const SCALE_PRIOR: f64 = 0.3;
 
-/// Relative error of a Newton step, whose curvature is approximate. It is added to the coefficient's uncertainty.
+/// Relative error of a Newton step, whose curvature is approximate. Each step adds `(STEP_ERROR * damped step)^2` to
+/// the coefficient's variance.
 const STEP_ERROR: f64 = 0.5;
 
-/// Largest shift in one round.
+/// Largest absolute Newton step of a shift, before damping.
 const MAX_SHIFT_STEP: f64 = 2.0;
 
 /// The correction of a model's scores: `scale * score + shifts[output]`.
@@ -42,7 +43,8 @@ pub(super) struct Fit {
     response: Response,
     scale: f64,
     scale_variance: f64,
-    /// The noisy label totals. There are [`Response::coordinates`] of them, and all are positive.
+    /// The noisy sums of `Statistic::Totals`, such as the number of records in each class. There are
+    /// [`Response::coordinates`] of them, and all are positive.
     totals: Vec<f64>,
     shifts: Vec<f64>,
     shift_variances: Vec<f64>,

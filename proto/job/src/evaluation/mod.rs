@@ -5,11 +5,11 @@
 //! - for a classifier, 1 to a bin of predicted probability;
 //! - for a language model, the fractions of the context window that were predicted wrongly and correctly;
 //! - for a network with numeric targets, 1 to a count (the loss is the mean squared error);
-//! - for a numeric or count label, shares that sum to 1 and encode the error.
+//! - for a numeric or count label, four shares that sum to 1 and encode the error (`regression_contribution`).
 //!
 //! The holdout split is derived from the values that the job reads from each record, so this job never trains on
-//! held-out records. A job that reads other columns holds out different ones. This module accesses neither records nor
-//! trainers.
+//! held-out records. A job that reads other columns holds out different records. This module accesses neither records
+//! nor trainers.
 
 mod bins;
 mod calibration;
@@ -44,8 +44,8 @@ pub const LOSS_CAP: f64 = 8.0;
 /// last coordinate.
 pub const RECORD_NORM: f64 = std::f64::consts::SQRT_2;
 
-/// Length of a language model's evaluation vector: wrong tokens, correct tokens and loss. Numeric targets use the same
-/// layout with no correct tokens.
+/// Length of a language model's evaluation vector: wrong tokens, correct tokens and loss. Networks with numeric targets
+/// use the same length for the record count, 0 and the loss.
 pub const TOKENS_LEN: usize = 3;
 
 /// Length of the evaluation vector for numeric and count labels: see [`Bins::Regression`].
@@ -160,10 +160,10 @@ impl EvaluationSpec {
     pub(crate) fn validate(&self, kind: EvaluationKind) -> Result<(), SpecError> {
         let problem = match kind {
             EvaluationKind::Numbers => {
-                "numeric targets are evaluated as one sum, without bins: leave it out"
+                "numeric targets are evaluated as one sum, without bins: leave out `bins`"
             }
             _ => {
-                "a language model's evaluation counts tokens and their losses and has no bins: leave it out"
+                "a language model's evaluation counts tokens and their losses and has no bins: leave out `bins`"
             }
         };
         require(kind.has_bins() || self.bins == default_bins(), "bins", problem)?;

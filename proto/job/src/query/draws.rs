@@ -9,7 +9,7 @@ pub(super) const DRAWS: usize = 400;
 const TAIL: f64 = 0.025;
 
 /// Standard normal deviates, one from each of [`DRAWS`] equally likely strata, reshuffled for each sum (Latin hypercube
-/// sampling). The interval of a single sum is therefore exact in any order.
+/// sampling). The interval of a single sum therefore has no Monte Carlo error, however the deviates are shuffled.
 pub(super) struct Draws {
     deviates: Vec<f64>,
     state: u64,

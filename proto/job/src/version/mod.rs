@@ -15,8 +15,8 @@
 //! - 11: any job with a target epsilon, whose noise is calibrated by its privacy loss distribution.
 //! - 12: the features in `version/twelve.rs`, and any job with evaluation, whose held-out and training records are
 //!   charged separately.
-//! - 13: all jobs and queries with noise, which pay for dropouts and retries only when they happen, and the features in
-//!   `version/thirteen.rs`.
+//! - 13: all jobs and queries with noise, which pay for dropouts and retries (in noise or privacy budget) only when
+//!   those happen; also the features in `version/thirteen.rs`.
 //!
 //! All other jobs have at most version 3.
 
@@ -62,7 +62,8 @@ impl Version {
     /// The first version with fairness gates and repair.
     pub const WITH_GROUPS: Self = Self(7);
 
-    /// The version that jobs with groups get; see [`Self::attribution_accounts_for_clipping`].
+    /// The version for jobs that compare groups for fairness, unless they need a later one; see
+    /// [`Self::attribution_accounts_for_clipping`].
     pub const NEWEST_WITH_GROUPS: Self = Self(8);
 
     /// The first version with custom networks.
@@ -150,7 +151,7 @@ impl Version {
         if let Some((_, feature)) = newest_feature(spec) {
             feature.outdated_message
         } else if is_one_versus_rest(spec) {
-            "the installed version cannot read a label without `negative`; name that value to continue without an update"
+            "the installed version cannot read a label without `negative`; set data.label.negative to continue without an update"
         } else {
             "the installed version would protect less than this job promises"
         }
@@ -190,14 +191,15 @@ impl Version {
     }
 
     /// Whether attribution accounts for gradient clipping, and its intervals for approximation error. Version 7 used
-    /// unclipped gradients and noise alone, which underestimated changes by a quarter if most gradients were clipped.
+    /// unclipped gradients, which underestimated changes in the fairness gap by a quarter if most gradients were
+    /// clipped in training. Its intervals allowed only for noise.
     #[must_use]
     pub fn attribution_accounts_for_clipping(self) -> bool {
         self >= Self::NEWEST_WITH_GROUPS
     }
 
-    /// Whether measurement sums are scaled so that all counts fit for any number of agencies. Up to version 8, large
-    /// counts were clamped (`release/headroom.rs`).
+    /// Whether the sums of measurements (all operations except training and queries) are scaled so that all counts fit
+    /// for any number of agencies. Up to version 8, large counts were clamped (`release/headroom.rs`).
     #[must_use]
     pub fn has_headroom(self) -> bool {
         self >= Self::WITH_HEADROOM
@@ -217,8 +219,8 @@ impl Version {
         self >= Self::WITH_DATES
     }
 
-    /// Returns the privacy accountant. Up to version 10 it used only the Renyi divergence, which needs a tenth more
-    /// noise for the same guarantee.
+    /// Returns the privacy accountant. Versions up to 10 use only the Renyi divergence, which needs a tenth more noise
+    /// for the same guarantee.
     #[must_use]
     pub fn accountant(self) -> Accountant {
         if self >= Self::WITH_LOSS_ACCOUNTANT { Accountant::Losses } else { Accountant::Renyi }
@@ -233,14 +235,14 @@ impl Version {
     }
 
     /// Whether held-out records cannot affect any bit of training sums, nor training records any bit of evaluations. Up
-    /// to version 10, the order of equal records could.
+    /// to version 10, such an effect was possible through the order of equal records.
     #[must_use]
     pub fn isolates_holdout(self) -> bool {
         self >= Self::WITH_LOSS_ACCOUNTANT
     }
 
-    /// Whether evaluations count each person once if very many are held out. Up to version 10, a person weighed more
-    /// the more the predictions for their records differed.
+    /// Whether evaluations count each person once if at least `MIN_PERSONS_TO_COUNT_ONCE` persons are held out. Up to
+    /// version 10, a person weighed more the more the predictions for their records differed.
     #[must_use]
     pub fn counts_persons_once(self) -> bool {
         self >= Self::WITH_LOSS_ACCOUNTANT
@@ -274,7 +276,7 @@ impl Version {
     }
 
     /// Whether the minimum standard deviation of a standardised column follows from the noise of its sums. In version 1
-    /// that minimum was a hundredth of the bounds' half width.
+    /// that minimum was `(max - min) / 200`, for the column's bounds `min` and `max`.
     #[must_use]
     pub fn scales_by_noise(self) -> bool {
         self.0 >= 2
@@ -305,7 +307,7 @@ pub(crate) fn features(spec: &JobSpec) -> impl Iterator<Item = (Version, &'stati
     all.filter(move |(_, feature)| (feature.is_used_by)(spec))
 }
 
-/// Returns the first of the job's features that need the highest version.
+/// Returns the job's feature that needs the highest version, or the first such feature if there are several.
 fn newest_feature(spec: &JobSpec) -> Option<(Version, &'static Feature)> {
     features(spec).min_by_key(|(since, _)| std::cmp::Reverse(*since))
 }

@@ -10,7 +10,7 @@ use crate::fips::halt;
 /// Groups of AES blocks per keystream batch, chosen so that the buffer fits in the L1 cache.
 const BATCH: usize = 16;
 
-/// Round keys, which the library wipes when they are dropped.
+/// Expands `key` to the AES round keys, which the library wipes when they are dropped.
 pub(super) fn expand(key: &[u8; 32]) -> EncryptingKey {
     UnboundCipherKey::new(&AES_256, key).and_then(EncryptingKey::ctr).unwrap_or_else(|_| halt())
 }

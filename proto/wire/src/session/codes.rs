@@ -103,7 +103,7 @@ codes! {
     /// text.
     RefusalDetail {
         /// The dataset cannot be read at the moment, whatever the job. With [`RefusalCode::SchemaMismatch`] the job goes on
-        /// without the agency; with [`RefusalCode::NotApproved`] it waits.
+        /// without the agency; with [`RefusalCode::NotApproved`] the job waits.
         DatasetUnreadable = "dataset-unreadable",
         /// With [`RefusalCode::PolicyOperation`]: the policy demands a project, and the job names none.
         ProjectRequired = "project-required",

@@ -13,7 +13,7 @@ use super::experiment::{print_result_paths, with_progress};
 use crate::cli::{SweepArgs, TrainingArgs, WithTraining};
 use crate::progress::ProgressFormat;
 
-/// The JSON progress event for a finished cell (one point of the sweep's grid): `done` of `of` cells are complete.
+/// The JSON progress event for a finished cell (one training run of the sweep): `done` of `of` cells are complete.
 #[derive(Debug, Serialize)]
 struct Event {
     event: &'static str,

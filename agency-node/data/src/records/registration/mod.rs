@@ -2,8 +2,8 @@
 //! table and names the missing settings.
 //!
 //! The sensitivity bounds require that two tables that differ by one row are parsed with the same format, or that one
-//! of them is refused. The survey guarantees this for each column's format. This module guarantees it for the file's
-//! structure, and gives declared settings precedence over inferred ones.
+//! of the tables is refused. The survey guarantees this for each column's format. This module guarantees it for the
+//! file's structure, and gives declared settings precedence over inferred ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ pub enum RegistrationError {
     /// The table's format cannot be inferred unambiguously.
     #[error(
         "the table's format has to be declared, or a single row or person could decide how all others are read:\n\
-         {problems}Check these lines, add them to the mapping, and pass it with --mapping FILE:\n\n\
+         {problems}Check the settings below, add them to the mapping, and pass the mapping with --mapping FILE:\n\n\
          {lines}"
     )]
     NeedsSettings {
@@ -259,7 +259,7 @@ fn resolve_columns(
     });
     let typed: BTreeSet<String> = typed.iter().map(|name| column_key(name)).collect();
     for (key, (name, format)) in declared {
-        // Neither the type nor the format of a declared column may depend on its cells.
+        // Neither the type nor the format of a column whose format the mapping declares may depend on its cells.
         let is_digits = |pattern: &String| pattern.bytes().all(|byte| b"YMDhms".contains(&byte));
         let has_numbers = format.decimal.is_some() || format.date.as_ref().is_some_and(is_digits);
         if has_numbers && !typed.contains(&key) {

@@ -24,7 +24,7 @@ pub struct Convolution {
     pub transposed: Option<Vec<i64>>,
 }
 
-/// Convolves `[B, n, channels, ..]`, which has `n` images per row, to `[B, n, out, ..]`.
+/// Convolves `[B, n, channels, ..]`, which has `n` images for each of the batch's `B` rows, to `[B, n, out, ..]`.
 pub(crate) fn forward(
     input: &Tensor,
     weight: &Tensor,
@@ -49,7 +49,8 @@ pub(crate) fn forward(
     Ok(output.f_reshape(size.collect::<Vec<_>>())?)
 }
 
-/// Returns the factored gradients; `kernel` is the weight's shape.
+/// Returns the factored gradients of the weight and of the bias, each only if its flag is true. `gradient` is the
+/// output gradient, and `kernel` is the weight's shape.
 pub(crate) fn gradient_forms(
     (input, gradient): (&Tensor, &Tensor),
     kernel: &[i64],

@@ -46,7 +46,8 @@ pub async fn page(
     run_throttled(async move { show(&visitor, Choices(fields)).await }).await?
 }
 
-/// Renders the same page for a form with many columns, which is posted. It changes nothing.
+/// Renders the same page for a form with many columns, which is posted. Although it is a POST, the request changes no
+/// stored state.
 ///
 /// # Errors
 /// Fails if the store cannot be read.
@@ -208,14 +209,14 @@ impl Form<'_> {
         field_with_error(field, problem_of(self.field_error, name), input)
     }
 
-    /// A list of the columns that pass `filter`, after an empty choice with the label `none`.
+    /// A list of the columns that pass `filter`, after an empty choice whose label is `empty_label`.
     fn column_list(
         &self,
-        none: &'static str,
+        empty_label: &'static str,
         filter: fn(&ColumnCard) -> bool,
     ) -> Vec<(&str, &str)> {
         let columns = self.columns.iter().filter(|(_, column)| filter(column));
-        [("", none)].into_iter().chain(columns.map(|(name, _)| (*name, *name))).collect()
+        [("", empty_label)].into_iter().chain(columns.map(|(name, _)| (*name, *name))).collect()
     }
 
     fn main_fields(&self) -> Markup {
@@ -254,7 +255,7 @@ impl Form<'_> {
                 "What the model is for, in one sentence that data stewards read. Optional.",
                 |field| field.limited_text_input(MAX_DESCRIPTION_CHARS)
             ))
-            (checkboxes("curve", "Learning curve", "An eighth of the records is held out for evaluation. Epsilon stays the same.", &curve))
+            (checkboxes("curve", "Learning curve", "An eighth of the records is held out for evaluation. The evaluation costs no extra epsilon.", &curve))
         }
     }
 

@@ -567,7 +567,8 @@ async fn study_is_offered_before_the_job_that_names_it() {
     let job = format!("study = \"{}\"{QUERY}", hex::encode(hash));
     fixture.hub.store.submit("next", "query-toy", &job, "local", 3, None).await.unwrap();
     fixture.tick().await;
-    // This includes agencies that were offline when access was requested.
+    // The study must also precede the job after a reconnection, because an agency may have been offline when the study
+    // was submitted.
     for reconnects in [false, true] {
         if reconnects {
             fixture.connect(&[]).await;

@@ -135,8 +135,8 @@ fn intervals_cover_sampling_error_and_noise() {
 
 #[test]
 fn the_interval_of_a_difference_allows_for_heavy_tails() {
-    // Times are uniform over a range of 2 and shifted by 3 in arm b. One time in fifty is an outlier that is larger
-    // by 30.
+    // Times are uniform over a range of 2 and shifted by 3 in arm b. With probability 0.02, a row's time is increased
+    // by 30, which makes it an outlier.
     let truth = 3.0 / (1.0_f64 / 3.0 + 900.0 * 0.02 * 0.98).sqrt();
     for (weight, noise) in [("", 0.0), ("", 0.5), (" --weight weight", 0.0)] {
         let (mut random, mut covered) = (Random(6), 0);

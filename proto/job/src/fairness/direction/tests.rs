@@ -1,4 +1,5 @@
-//! Tests the direction against a direct solve, and the sensitivity of a record's contribution.
+//! Tests the direction `H^-1 g` (see the parent module) against Gaussian elimination, and tests the sensitivity of a
+//! record's contribution.
 
 use super::*;
 use crate::fairness::tests::job;
@@ -17,7 +18,7 @@ fn direction(records: [f64; 2]) -> Direction {
     Direction { gap, width: 4, holdout: 0.25, clipping: None }
 }
 
-/// Clipping for a job that accounts for it.
+/// The clipping settings of a job whose attribution accounts for gradient clipping.
 const CLIPPING: Option<Clipping> = Some(Clipping { norm: 1.0, features: 3 });
 
 #[test]
@@ -55,7 +56,7 @@ fn largest_norm(direction: &Direction) -> f64 {
     largest
 }
 
-/// The record's gradient has norm 1.6 with one label and 0.4 with the other, so only the first is clipped.
+/// The record's gradient has norm 1.6 with the label `false` and 0.4 with `true`, so it is clipped only with `false`.
 #[test]
 fn clipped_record_adds_to_the_gap_gradient_but_not_the_hessian() {
     let clipped = Direction { clipping: CLIPPING, ..direction([40.0, 60.0]) };

@@ -92,7 +92,7 @@ pub struct DecoderNetwork {
 }
 
 impl DecoderNetwork {
-    /// Reads the `config.json` of a model for transformers.
+    /// Reads the `config.json` of a model in the format of the Hugging Face `transformers` library.
     ///
     /// # Errors
     /// If a setting is unsupported or missing.
