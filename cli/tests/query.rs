@@ -76,7 +76,10 @@ fn noisy_answer_merges_small_groups_and_is_reproducible_by_seed() {
         assert!(number("late_low") < number("late") && number("late") < number("late_high"));
     }
     let (_, table, _) = query(folder.path(), &[BY_ORIGIN]);
-    assert!(table.contains("95 % interval") && table.contains("0.36 % of a budget"), "{table}");
+    assert!(
+        table.contains("95 % interval") && table.contains("0.36 % of a reference budget"),
+        "{table}"
+    );
 }
 
 #[test]
@@ -84,9 +87,13 @@ fn plan_shows_released_sums_cost_and_precision() {
     let folder = tables();
     let (code, plan, stderr) = query(folder.path(), &["--plan", BY_ORIGIN]);
     assert_eq!(code, 0, "{stderr}");
-    for part in
-        ["for each Origin", "the number of rows", "0.36 % of a budget", "± 62", "100,000 rows"]
-    {
+    for part in [
+        "for each Origin",
+        "the number of rows",
+        "0.36 % of a reference budget",
+        "± 62",
+        "100,000 rows",
+    ] {
         assert!(plan.contains(part), "{part}: {plan}");
     }
     // Halving the noise multiplier quadruples the privacy cost.

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import numpy
 import pandas
+
 import tributary
 
 #: Quick, and without what a model is compared with.
@@ -56,7 +57,7 @@ class Fitting(unittest.TestCase):
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(self.folder)
         with contextlib.redirect_stdout(printed), self.assertWarnsRegex(tributary.TributaryWarning, r"89\+"):
-            exec(example, {})  # noqa: S102
+            exec(example, {})
         self.assertEqual(printed.getvalue(), expected)
 
     def test_a_data_frame_becomes_a_model_with_the_usual_methods(self):

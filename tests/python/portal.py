@@ -142,7 +142,7 @@ class Walk:
         self.ada.reads("Not possible: line 1, column 18")
         self.ada.fill({"Query": "SELECT hour, AVG(late), COUNT(*) FROM flights GROUP BY hour"})
         self.ada.press("Preview cost")
-        self.ada.reads("Cost to each agency", "of a budget of epsilon 4")
+        self.ada.reads("Cost to each agency", "of a reference budget of epsilon 4")
         self.picture("portal-ask", self.ada)
         self.ada.press("Run query at 5 agencies")
         self.ada.waits_for("95 % interval of AVG(late)", reload=False)

@@ -171,7 +171,11 @@ impl Reader {
         _ = self.errors.rewind().and_then(|()| self.errors.read_to_string(&mut stderr));
         let stderr = printable(stderr.lines().last().unwrap_or("it ended without a message"));
         let (path, format) = &self.path_and_format;
-        let catalog = if self.has_catalog { ", or its SAS catalog file has one of these problems" } else { "" };
+        let catalog = if self.has_catalog {
+            ", or its SAS catalog file has one of these problems"
+        } else {
+            ""
+        };
         let problem = match code {
             Some(WRONG_ENCODING) => {
                 "the file's text is not in the expected encoding: specify the file's encoding, such as --encoding windows-1252".to_owned()

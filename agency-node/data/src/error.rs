@@ -237,6 +237,8 @@ impl DataError {
             | Self::Unreadable { line, .. }
             | Self::Label { line, .. }
             | Self::Duration { line, .. }
+            | Self::Exposure { line, .. }
+            | Self::Conversation { line, .. }
             | Self::Person { line, .. }
             | Self::Number { line, .. }
             | Self::Date { line, .. } => Some(*line),

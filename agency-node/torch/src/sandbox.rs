@@ -188,7 +188,11 @@ mod tests {
         gpu.devices.push(device.clone());
         let exposed = Confinement { readable: vec![dir.path().to_owned()], ..gpu.clone() };
         let sandboxed_thread = std::thread::spawn(move || {
-            assert!(lock_files(Some(&assets), Some(&exposed)).unwrap_err().contains("move the data directory"));
+            assert!(
+                lock_files(Some(&assets), Some(&exposed))
+                    .unwrap_err()
+                    .contains("move the data directory")
+            );
             let lock = lock_files(Some(&assets), Some(&gpu)).unwrap();
             std::fs::write(&device, "y").unwrap();
             std::fs::read_dir("/usr/lib").unwrap();

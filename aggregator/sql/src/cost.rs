@@ -59,7 +59,7 @@ impl fmt::Display for Cost {
         let Self { epsilon, budget_share: share } = self;
         let percent = 100.0 * share;
         let digits = if percent < 10.0 { 2 } else { 0 };
-        write!(f, "{percent:.digits$} % of a budget of epsilon {REFERENCE_EPSILON} ")?;
+        write!(f, "{percent:.digits$} % of a reference budget of epsilon {REFERENCE_EPSILON} ")?;
         write!(f, "(epsilon {epsilon:.2} at delta {DELTA:e}, if run once)")
     }
 }
@@ -99,7 +99,7 @@ mod tests {
         assert!((default_cost.epsilon - 0.21).abs() < 0.01, "{default_cost:?}");
         assert!((cost(10.0).budget_share / default_cost.budget_share - 4.0).abs() < 1e-6);
         assert!(
-            default_cost.to_string().starts_with("0.36 % of a budget of epsilon 4"),
+            default_cost.to_string().starts_with("0.36 % of a reference budget of epsilon 4"),
             "{default_cost}"
         );
     }

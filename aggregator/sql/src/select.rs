@@ -131,7 +131,9 @@ fn parse_table(select: &Select) -> Result<(String, Vec<String>), Refusal> {
             let name = ident.value.clone();
             Ok((name.clone(), [name].into_iter().chain(alias).collect()))
         }
-        TableFactor::Table { .. } => refuse(at, "a table's name is needed, and only an alias may follow the name"),
+        TableFactor::Table { .. } => {
+            refuse(at, "a table's name is needed, and only an alias may follow the name")
+        }
         TableFactor::Derived { .. } => {
             refuse(at, "subqueries are not supported: run two separate queries")
         }
@@ -332,7 +334,10 @@ fn parse_limit(query: &Query) -> Result<(Option<u64>, u64), Refusal> {
                 offset.as_ref().map(|offset| parse_whole_number(&offset.value)).transpose()?;
             Ok((limit, offset.unwrap_or(0)))
         }
-        Some(_) => refuse(Location::empty(), "this form of LIMIT is not supported: write it like LIMIT 10 OFFSET 20"),
+        Some(_) => refuse(
+            Location::empty(),
+            "this form of LIMIT is not supported: write it like LIMIT 10 OFFSET 20",
+        ),
     }
 }
 

@@ -73,7 +73,9 @@ impl FailureCause {
     pub(crate) fn advice_for_server(self) -> &'static str {
         match self {
             Self::Full => "Free disk space on its server",
-            Self::ReadOnly => "Point `database` under [store] at the primary server, or promote this standby server",
+            Self::ReadOnly => {
+                "Point `database` under [store] at the primary server, or promote this standby server"
+            }
             Self::Io => "Check the disks of its server, whose log has details",
             Self::Busy => "Look in pg_stat_activity for what holds its locks or connections",
             Self::Unreachable => {

@@ -24,7 +24,7 @@ use tributary_secagg::{
 
 #[test]
 fn malformed_or_unsigned_commit_evicts_its_sender() {
-    let wrong_recipients = "dealt shares to other nodes than the cohort";
+    let wrong_recipients = "its list of share recipients differs from its peers in the cohort";
     assert_cheater_evicted(
         with_altered_commit(|commit| commit.entries.truncate(4)),
         wrong_recipients,

@@ -216,7 +216,7 @@ impl fmt::Display for Verdict {
         if !self.without_source.is_empty() {
             writeln!(
                 f,
-                "            MISSING: {}. Their software is older, or their source statement was omitted; in the second \ \
+                "            MISSING: {}. Their software is older, or their source statement was omitted; in the second \
                  case the statement is in the agency's audit log",
                 self.without_source.join(", ")
             )?;

@@ -148,7 +148,7 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
     let confirmed = call(&mut shell(&count_command(roster), &central)).last_line();
     assert!(confirmed.starts_with("5:"), "{confirmed}");
     for terminal in &mut terminals {
-        let shown = terminal.expect("The fingerprint that they all have confirmed");
+        let shown = terminal.expect("The fingerprint that all agencies have confirmed");
         assert!(shown.trim_end().ends_with(&confirmed), "{shown}");
         terminal.type_line(&confirmed);
     }

@@ -37,7 +37,7 @@ fn verify_prints_the_lineage_or_the_defects_of_a_release() {
     let golden = root().join("proto/model-files/tests/release");
     let printed = call(simulate(&["verify"]).arg(&golden)).ok();
     assert!(
-        printed.contains("nih/flights") && printed.ends_with("that was checked holds.\n"),
+        printed.contains("nih/flights") && printed.ends_with("All checks passed.\n"),
         "{printed}"
     );
 

@@ -101,7 +101,11 @@ fn agencies_answer_a_query_and_are_charged_once() {
         let complete = code == Some(0) && !stderr.contains("without");
         if complete { Ok(stdout) } else { Err(stderr) }
     });
-    expect_words("plan", &plan, &["for each kind (red, green, blue)", "0.36 % of a budget"]);
+    expect_words(
+        "plan",
+        &plan,
+        &["for each kind (red, green, blue)", "0.36 % of a reference budget"],
+    );
     assert!(
         federation.nodes.iter().all(|node| node.charges().is_empty()),
         "--plan must not spend budget"

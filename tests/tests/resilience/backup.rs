@@ -112,7 +112,7 @@ fn stale_aggregator_backup_pauses_the_job_without_repeating_a_release() {
 
     let output = restore(&federation.aggregator, &file);
     // " at 20" matches the start of the year in the backup's timestamp.
-    for words in [" at 20", "In that case it waits", "or cancel it"] {
+    for words in [" at 20", "In that case it waits", "or cancel the job"] {
         assert!(output.contains(words), "{output}");
     }
     federation.aggregator.serve();

@@ -163,7 +163,7 @@ fn invalid_rule_error_names_the_rule() {
         ("[columns.age]\nunit = \"lb -> kg\"\nscale = 2.0", "either unit, or scale"),
         ("[columns.age]\nscale = 0.0", "not 0"),
         ("[columns.age]\nscale = nan", "not 0"),
-        ("[columns.age]\ndefault = \"x\"", "require values"),
+        ("[columns.age]\ndefault = \"x\"", "require a code table: set `values`"),
         (
             "[columns.age]\nvalues = { a = \"b\" }\ndefault = \"x\"\nkeep_others = true",
             "either default",

@@ -80,7 +80,10 @@ pub(super) fn conversion(text: &str) -> Result<(f64, f64), String> {
 fn find(name: &str) -> Result<&'static (&'static str, &'static str, f64, f64), String> {
     UNITS.iter().find(|unit| unit.0 == name).ok_or_else(|| {
         let known: Vec<&str> = UNITS.iter().map(|unit| unit.0).collect();
-        format!("there is no unit {name:?}; set `scale` and `offset` instead, or use one of {}", known.join(", "))
+        format!(
+            "there is no unit {name:?}; set `scale` and `offset` instead, or use one of {}",
+            known.join(", ")
+        )
     })
 }
 

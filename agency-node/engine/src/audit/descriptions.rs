@@ -31,7 +31,8 @@ impl Event {
                 format!("job {} resumed: {grounds}", short_hash(job))
             }
             Self::Release { job, round, operation, dataset, epsilon_spent, .. } => {
-                let spent = epsilon_spent.map(|spent| format!("; epsilon {spent:.3} is spent in total"));
+                let spent =
+                    epsilon_spent.map(|spent| format!("; epsilon {spent:.3} is spent in total"));
                 let (job, spent) = (short_hash(job), spent.unwrap_or_default());
                 format!("job {job}, round {round}: {operation} on {dataset} was charged{spent}")
             }

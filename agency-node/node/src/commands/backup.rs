@@ -295,7 +295,7 @@ async fn catch_up_from_export(dir: &DataDir, storage: &Storage, file: &Path) -> 
     ensure!(!exported.is_empty(), "{} is empty", file.display());
     ensure!(
         exported.len() >= local_lines.len(),
-        "{} is older than the backup, so it cannot show what was spent since: name the newest export, or use \ \
+        "{} is older than the backup, so it cannot show what was spent since: name the newest export, or use \
          --write-off",
         file.display()
     );

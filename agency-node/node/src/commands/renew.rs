@@ -38,7 +38,11 @@ impl Renew {
             None => renew_with_certificate(&dir, &config).await?,
         }
         let expiry = dir.credentials(&config)?.not_after()?;
-        println!("the certificate of {} is valid until {}", config.agency, certificate::utc(expiry));
+        println!(
+            "the certificate of {} is valid until {}",
+            config.agency,
+            certificate::utc(expiry)
+        );
         Ok(())
     }
 }

@@ -59,7 +59,9 @@ async fn watch_certificate(dir: DataDir, config: Config, storage: Storage) {
         if let Some(ends) = ends.filter(|ends| audited_expiry.as_ref() != Some(ends)) {
             match audit_expiry(&storage, &ends).await {
                 Ok(()) => audited_expiry = Some(ends),
-                Err(error) => tracing::warn!("cannot record in the audit log that the certificate expires at {ends}: {error:#}"),
+                Err(error) => tracing::warn!(
+                    "cannot record in the audit log that the certificate expires at {ends}: {error:#}"
+                ),
             }
         }
         tokio::time::sleep(CHECK_INTERVAL).await;

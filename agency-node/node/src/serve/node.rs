@@ -301,7 +301,7 @@ mod tests {
         let node = Node::open(&settings).await.unwrap();
         let damaged = || anyhow::Error::from(StorageError::Corrupt("book".into()));
         let ended = node.recover(&settings, damaged(), &mut outage, (&metrics, &mut stop)).await;
-        assert!(ended.err().unwrap().to_string().contains("restore it from a backup"));
+        assert!(ended.err().unwrap().to_string().contains("restore the database from a backup"));
         // The database was closed cleanly and can be reopened. Testing a full disk needs a separate file system, which
         // the end-to-end tests have.
         let node = Node::open(&settings).await.unwrap();

@@ -1,7 +1,6 @@
 //! Estimates the transformers trainer's device memory from the model dimensions in a job.
 //!
-//! `python/tests/test_transformers_trainer.py` compares the estimate with the tensors that a forward and backward pass
-//! allocate.
+//! `cargo xtask check-hf` compares the estimate with the tensors that a forward and backward pass allocate.
 
 use tributary_job::family::transformers::Task;
 use tributary_job::spec::{DataSpec, ModelSpec};

@@ -164,7 +164,9 @@ async fn restore(file: &Path, dir: &DataDirArg, keys: Option<PathBuf>) -> anyhow
         if agencies.len() == 1 { "agency" } else { "agencies" },
         format_count(jobs.len(), "job")
     );
-    println!("  members enrolled since the backup need a new token; repeat any revocations made since the backup");
+    println!(
+        "  members enrolled since the backup need a new token; repeat any revocations made since the backup"
+    );
     println_hint!(
         "  `aggregator audit verify FILE` lists the lost audit events; FILE is a newer copy of the audit log"
     );

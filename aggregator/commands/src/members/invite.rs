@@ -77,7 +77,10 @@ impl Invite {
             if !self.again
                 && existing_token.is_some_and(|token| token.check_expiry(SystemTime::now()).is_ok())
             {
-                println!("{} is kept because it has not expired; --again writes a new one", path.display());
+                println!(
+                    "{} is kept because it has not expired; --again writes a new one",
+                    path.display()
+                );
                 continue;
             }
             let command = match member {

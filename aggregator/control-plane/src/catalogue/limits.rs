@@ -86,7 +86,9 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     let (colluders, percent) = (limits.min_colluders, limits.min_corrupt_fraction * 100.0);
     lines.push((
         "colluders",
-        format!("a job must tolerate at least {colluders} and at least {percent:.0} % of its agencies"),
+        format!(
+            "a job must tolerate at least {colluders} and at least {percent:.0} % of its agencies"
+        ),
     ));
     if let Some(Budget { epsilon, delta, .. }) = limits.budget {
         let epsilon_per_year = limits.max_epsilon_per_year;

@@ -196,7 +196,11 @@ impl DataDir {
             tributary_files::sync_folder(self.path())
         };
         swap().with_context(|| {
-            format!("the copy is complete, but putting it in place failed: rename {} to {}", new_path.display(), path.display())
+            format!(
+                "the copy is complete, but putting it in place failed: rename {} to {}",
+                new_path.display(),
+                path.display()
+            )
         })?;
         Ok((CopySummary { database: path.display().to_string(), ..copied }, old_path))
     }

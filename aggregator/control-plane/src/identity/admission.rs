@@ -85,7 +85,8 @@ pub async fn name_reuse_warnings(
                     "{name} is enrolled. The node that uses this token replaces the old node, has a new key, and \
                      starts with an empty budget ledger unless the old ledger is imported (`agency-node budget absorb`)"
                 ),
-                "renewing certificates in the old node's data directory keeps the ledger".to_owned(),
+                "renewing certificates in the old node's data directory keeps the ledger"
+                    .to_owned(),
             ]
         }
         Member::Person(..) => {

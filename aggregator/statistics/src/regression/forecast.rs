@@ -28,7 +28,7 @@ pub(super) fn report(model: &Regression, forecast: &Forecast) -> Result<Report> 
     )
     .rows(rows);
     let assumptions = format!(
-        "These widths are for coefficients (for odds, rate or hazard ratios: log ratios). They assume {} usable rows of \ \
+        "These widths are for coefficients (for odds, rate or hazard ratios: log ratios). They assume {} usable rows of \
          different persons, independent columns, a standard deviation of a sixth of each numeric column's range, \
          equally frequent levels, and events in a fifth of the rows or counts with a mean of 1. Skewed columns, rare \
          levels and rare events can make the intervals several times wider.",

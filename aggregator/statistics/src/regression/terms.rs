@@ -74,7 +74,7 @@ fn check_count(count: usize) -> Result<()> {
     ensure!(
         count <= 10 * MAX_EXACT_TERMS,
         "the model has too many terms; at most {MAX_NOISY_TERMS} are possible with noise and {MAX_EXACT_TERMS} without. \
-         Remove interactions or categories with many levels"
+         Remove interactions, or categorical columns that have many levels"
     );
     Ok(())
 }

@@ -124,9 +124,9 @@ pub(super) fn plan(marginals: &Marginals, forecast: &Forecast) -> Report {
         ("Declared rows", format_thousands(forecast.rows)),
         ("Noise in a count", format!("{noise:.0} rows (standard deviation)")),
     ];
-    let section = Section::new("Expected precision")
-        .facts(facts)
-        .paragraph("Combinations of values with fewer rows than this standard deviation are not reproduced.");
+    let section = Section::new("Expected precision").facts(facts).paragraph(
+        "Combinations of values with fewer rows than this standard deviation are not reproduced.",
+    );
     Report {
         sections: vec![section.paragraph(NOTICE)],
         json: fields(

@@ -84,7 +84,9 @@ impl Target {
             return Err("give the target a `name` without quotation marks and backslashes".into());
         }
         let kinds = match (&config.only, config.whole_record, &transport) {
-            (Some(_), true, _) => return Err("set either `only` or `whole_record`, not both".into()),
+            (Some(_), true, _) => {
+                return Err("set either `only` or `whole_record`, not both".into());
+            }
             (None, true, Transport::Mail(_)) => {
                 return Err("the whole audit log cannot be sent by mail".into());
             }

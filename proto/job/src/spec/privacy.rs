@@ -190,8 +190,7 @@ impl PrivacySpec {
         }
         errors.check(self.adaptive_clip.as_ref().map_or(Ok(()), |clip| clip.validate(self.mode)));
         if let Some(compact) = self.compact {
-            let text =
-                "saves bytes at the cost of more noise, but mode \"none\" has no noise: remove `compact`";
+            let text = "saves bytes at the cost of more noise, but mode \"none\" has no noise: remove `compact`";
             errors.require(self.mode.is_private(), "privacy.compact", text);
             let is_in_range = (0.25..=100.0).contains(&compact.resolution);
             errors.require(

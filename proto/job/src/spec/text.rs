@@ -101,7 +101,8 @@ impl TextSpec {
         let problem =
             format!("{}: must be between {MIN_CONTEXT} and {MAX_CONTEXT} tokens", self.context);
         require((MIN_CONTEXT..=MAX_CONTEXT).contains(&self.context), "data.text.context", problem)?;
-        let problem = "masked tokens are predicted only without a label: remove `masked` or `data.label`";
+        let problem =
+            "masked tokens are predicted only without a label: remove `masked` or `data.label`";
         require(!self.masked || data.is_language_model(), "data.text.masked", problem)?;
         if let Some(pair) = &self.pair {
             let is_binary = matches!(data.label.values, LabelValues::Binary { .. });

@@ -179,9 +179,9 @@ fn parameter_errors_state_the_remedy() {
 fn the_fractions_that_are_recommended_fit_every_roster() {
     let refused = thresholds_for(400, 0.2, 0.2, 5).unwrap_err().to_string();
     for (gamma, delta, expected_text) in [
-        (0.2, 0.1, "0.1 with a corrupt fraction of 0.2"),
-        (0.1, 0.15, "0.15 with 0.1,"),
-        (0.33, 0.05, "0.05 with 0.33"),
+        (0.2, 0.1, "(dropout fraction, corrupt fraction) work for every roster: (0.1, 0.2)"),
+        (0.1, 0.15, "(0.15, 0.1)"),
+        (0.33, 0.05, "(0.05, 0.33)"),
     ] {
         assert!(refused.contains(expected_text), "{refused}");
         for n in MAX_COMPLETE_GRAPH + 1..=MAX_ROSTER {

@@ -85,7 +85,9 @@ impl Phase for Certifying {
             self.acks.remove(&node);
             core.evict(
                 node,
-                format!("arrived at state {other}, the aggregator at {state_hash}, from the same sum"),
+                format!(
+                    "arrived at state {other}, the aggregator at {state_hash}, from the same sum"
+                ),
                 out,
             );
         }

@@ -103,7 +103,9 @@ fn describe_importance(effects: &Effects) -> String {
         .take(MAX_NAMED_COLUMNS);
     let names: Vec<&str> = important.map(|importance| importance.column.as_str()).collect();
     match names.as_slice() {
-        [] => "Shuffling a single column never makes the model's test predictions worse.".to_owned(),
+        [] => {
+            "Shuffling a single column never makes the model's test predictions worse.".to_owned()
+        }
         [only] => format!("The model relies on one column: {only}."),
         [first @ .., last] => {
             format!("The model relies on these columns most: {} and {last}.", first.join(", "))

@@ -119,7 +119,7 @@ pub fn guarantees(s: &Summary) -> Markup {
                 }
                 li { "The aggregator only ever sees sums over at least " (s.min_survivors) " agencies." }
                 @if s.rounds > s.training_rounds {
-                    li { "Means and scales of the inputs were also computed from noisy sums, and charged to the budget." }
+                    li { "The job's rounds other than training rounds also used noisy sums, and are included in its epsilon." }
                 }
             }
             h3 { "What is not covered" }

@@ -66,8 +66,7 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
         return Ok(());
     }
     let prompt = text.get("prompt").and_then(Value::as_str);
-    let prompt =
-        prompt.ok_or("data.text.chat: set data.text.prompt to the user's message")?;
+    let prompt = prompt.ok_or("data.text.chat: set data.text.prompt to the user's message")?;
     let prompt = match Template::from_folder(folder)? {
         Some(template) => {
             let gaps =

@@ -111,7 +111,7 @@ fn check_pinned(pinned: &[PublicFile], found: &[PublicFile], folder: &Path) -> R
         return Ok(());
     };
     Err(format!(
-        "{} is not the file that the job has pinned. Restore the pinned files, or pin the unpinned job file again \ \
+        "{} is not the file that the job has pinned. Restore the pinned files, or pin the unpinned job file again \
          with `simulate pin`",
         folder.join(&file.name).display()
     ))

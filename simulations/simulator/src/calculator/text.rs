@@ -32,7 +32,10 @@ impl fmt::Display for PrivacySolution {
         for a in &self.adversaries {
             let (bound, estimate) = (number(a.epsilon_bound), number(a.epsilon_estimate));
             let (adversary, shares) = (a.adversary.description(), a.honest_shares);
-            writeln!(f, "{bound:>10} {estimate:>10}  {adversary} ({shares} noise shares unknown to this adversary)")?;
+            writeln!(
+                f,
+                "{bound:>10} {estimate:>10}  {adversary} ({shares} noise shares unknown to this adversary)"
+            )?;
         }
         if let Some(lanes) = &self.lanes {
             writeln!(

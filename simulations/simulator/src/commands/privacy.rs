@@ -69,7 +69,10 @@ fn verify(path: &Path) -> Result<()> {
         .verify()
         .map_err(|e| SimulationError::Evidence { what: name(path), problem: e.to_string() })?;
     print_statement(&stated);
-    println!("\n{}: every claim was recomputed from the statement's own parameters, and holds.", name(path));
+    println!(
+        "\n{}: every claim was recomputed from the statement's own parameters, and holds.",
+        name(path)
+    );
     println_hint!(
         "To check that these are the job's parameters, verify its job log: `simulate verify`."
     );

@@ -155,7 +155,7 @@ impl CheckedRoster {
         ensure!(
             actual == confirmed,
             "the roster does not have this fingerprint; nothing was pinned. It has {} agencies now, and the fingerprint is \
-             for {}. If you typed it correctly, an agency has joined, left or changed its key in the meantime: compare \ \
+             for {}. If you typed it correctly, an agency has joined, left or changed its key in the meantime: compare \
              `agency-node peers roster` with the others again. If their nodes still show another fingerprint at the same \
              time, the aggregator gives agencies different keys: pin nothing, and report it",
             actual.agencies(),

@@ -74,7 +74,10 @@ fn reject_study_only_terms(terms: ApprovalTerms<'_>) -> anyhow::Result<()> {
         !terms.any_version,
         "--any-version is for studies: a job is approved for one dataset version only"
     );
-    ensure!(!terms.own_networks, "--own-networks is for studies: approving a job also approves its custom neural network");
+    ensure!(
+        !terms.own_networks,
+        "--own-networks is for studies: approving a job also approves its custom neural network"
+    );
     Ok(())
 }
 

@@ -249,7 +249,9 @@ fn refusal_form(
         _ if subject.request.kind == "project" => {
             "The reason stays in this agency's audit log. The agency leaves the project, whose jobs end at this node."
         }
-        (_, None) => "The reason stays in this agency's audit log. The job ends at this node permanently.",
+        (_, None) => {
+            "The reason stays in this agency's audit log. The job ends at this node permanently."
+        }
         (_, Some(_)) => {
             "The reason stays in this agency's audit log. All jobs of the study end at this node."
         }

@@ -194,7 +194,8 @@ fn over_allowance(
         return None;
     }
     let min_epsilon = pricer.total(budget.unwrap_or(LENIENT_BUDGET), lower_bound, *limit)?.epsilon;
-    let subject = if estimate > 0.0 { "its earlier jobs plus this one count" } else { "this job counts" };
+    let subject =
+        if estimate > 0.0 { "its earlier jobs plus this one count" } else { "this job counts" };
     let text = format!("{name} allows epsilon {limit}, and {subject} as about {epsilon:.3}");
     Some(Finding::too_costly(&text, min_epsilon > limit * (1.0 + TOLERANCE), factor))
 }

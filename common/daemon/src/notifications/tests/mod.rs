@@ -213,7 +213,7 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
     let error = targets(duplicate_names, Path::new("")).unwrap_err();
     assert_eq!(
         error,
-        "[[follow]] number 2: another target is called https://x.example: give it a `name`"
+        "[[follow]] number 2: another target is called https://x.example: give one of the two a different `name`"
     );
     let dir = tempfile::tempdir().unwrap();
     tributary_files::save(&dir.path().join("path"), b"//y.example/SECRET\n", true).unwrap();

@@ -96,7 +96,11 @@ fn a_model_inherits_the_narrowest_permission_and_every_condition() {
     );
     let diseases =
         combine(&[terms("DS:MONDO:1", &[]), terms("DS:MONDO:2", &[]), terms("HMB", &[])]);
-    assert_eq!(diseases.permissions, ["DS:MONDO:1", "DS:MONDO:2"], "a use of the model must satisfy both disease permissions");
+    assert_eq!(
+        diseases.permissions,
+        ["DS:MONDO:1", "DS:MONDO:2"],
+        "a use of the model must satisfy both disease permissions"
+    );
     assert_eq!(combine(&[terms("NRES", &[])]).describe(), "no restriction");
     assert_eq!(combine(&[]), InheritedTerms::default());
 }

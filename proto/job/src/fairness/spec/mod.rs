@@ -197,7 +197,8 @@ impl FairnessSpec {
         let problem = "needs held-out records to count: add [evaluation]";
         mistakes.require(job.evaluation.is_some(), "fairness", problem);
         let stops = job.evaluation.is_some_and(|evaluation| evaluation.stopping.is_some());
-        let problem = "a job with [fairness] runs all its rounds of training: remove evaluation.stopping";
+        let problem =
+            "a job with [fairness] runs all its rounds of training: remove evaluation.stopping";
         mistakes.require(!stops, "evaluation.stopping", problem);
         let problem = "mode \"silo\" protects agencies as a whole, so each agency's group counts would be clipped like a single record";
         mistakes.require(job.privacy.mode != PrivacyMode::Silo, "fairness", problem);

@@ -130,7 +130,11 @@ impl Family for Graph {
         self.check_size()?;
         if let Some(base) = &self.base {
             base.check()?;
-            require(self.uses_base(), "model.base", "no tensor uses the base model: remove this setting")?;
+            require(
+                self.uses_base(),
+                "model.base",
+                "no tensor uses the base model: remove this setting",
+            )?;
         }
         self.check_parts()?;
         if !self.intervals.is_empty() {

@@ -64,7 +64,9 @@ impl Predecessor {
         check_continuation(job.manifest(), &new.spec)?;
         let certificate = verify_certificate(&job, certificate)?;
         if certificate.state_hash.to_string() != start.state_hash {
-            return Err(to_error(&"its certificate is for a state other than the one that the new job names"));
+            return Err(to_error(
+                &"its certificate is for a state other than the one that the new job names",
+            ));
         }
         Ok(Self { state: certificate.state_hash, job })
     }

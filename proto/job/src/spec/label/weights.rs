@@ -55,7 +55,10 @@ impl LabelSpec {
             _ => Vec::new(),
         };
         if classes.is_empty() {
-            return refuse("only binary and multiclass labels have class weights: remove this setting".to_owned());
+            return refuse(
+                "only binary and multiclass labels have class weights: remove this setting"
+                    .to_owned(),
+            );
         }
         let mut seen = std::collections::BTreeSet::new();
         for (value, weight) in &self.class_weights {

@@ -125,7 +125,9 @@ impl AttackSection {
             ("noise", self.noise.is_some(), &[FreeRider]),
         ] {
             if is_given && !kinds.contains(&self.kind) {
-                return Err(format!("attacks.{field}: has no meaning for this kind of attack: remove `{field}`"));
+                return Err(format!(
+                    "attacks.{field}: has no meaning for this kind of attack: remove `{field}`"
+                ));
             }
         }
         Ok(())

@@ -35,7 +35,8 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
         let line_index: usize =
             line_index.parse().map_err(|_| split_error("has no line number"))?;
         let record = raw[silo].lines().nth(line_index);
-        let record = record.ok_or_else(|| split_error("names a line beyond the end of the hospital's file"))?;
+        let record = record
+            .ok_or_else(|| split_error("names a line beyond the end of the hospital's file"))?;
         let row = convert_row(record).ok_or_else(|| {
             line_error(
                 &files[silo],

@@ -145,7 +145,7 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
             "`padding` must be at most half of a window",
         ),
         (json!({ "size": [3, 3], "without_padding": true }), "is for mean pooling: leave it out"),
-        (json!({ "to": [5, 7], "size": [2, 2] }), "leave one of them out"),
+        (json!({ "to": [5, 7], "size": [2, 2] }), "leave out either `to` or all of `size`"),
         (json!({ "to": [5, 0] }), "[5, 0] has a size of 0"),
     ] {
         assert_rejected(image, &[], pool(extra_fields), expected);
@@ -154,7 +154,12 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
     assert_shape(image, &[], resize, &[1, 16, 100, 64]);
     let corners =
         json!({ "op": "resize", "x": 0, "to": [9, 9], "f": "nearest", "align_corners": true });
-    assert_rejected(image, &[], corners, "`align_corners` is not for `nearest`: leave it out");
+    assert_rejected(
+        image,
+        &[],
+        corners,
+        "`align_corners` is not for `nearest`: leave out `align_corners`",
+    );
     let pad = |by: &[u32]| json!({ "op": "pad", "x": 0, "by": by });
     assert_shape(image, &[], pad(&[1, 2, 3, 4]), &[1, 16, 57, 35]);
     assert_rejected(
@@ -250,7 +255,7 @@ fn norms_scale_channels_or_the_last_dimensions() {
         ("group", json!({ "groups": 4 }), "6 channels cannot be split into 4 equal groups"),
         ("group", json!({ "groups": 0 }), "6 channels cannot be split into 0 equal groups"),
         ("group", json!({ "groups": 2, "dims": 2 }), "`dims` is for `layer` and `rms`"),
-        ("layer", json!({ "groups": 2 }), "`groups` is for `group`: leave it out"),
+        ("layer", json!({ "groups": 2 }), "`groups` is for `group` norms only: remove `groups`"),
         ("layer", json!({}), "tensor \"w\" is [6], [5] is needed"),
         ("layer", json!({ "dims": 0 }), "`dims` is 0: must be from 1 to the 4 dimensions"),
         ("layer", json!({ "dims": 5 }), "`dims` is 5"),
@@ -285,8 +290,11 @@ fn attention_needs_queries_keys_and_values_that_fit() {
     for (extra_fields, expected) in [
         (json!({ "mask": 3, "causal": true }), "has a mask and is `causal`: remove `causal`"),
         (json!({ "mask": 0 }), "cannot be broadcast"),
-        (json!({ "adds_mask": true }), "`adds_mask` without a mask: leave it out"),
-        (json!({ "v": 0 }), "needs [.., queries, width], [.., keys, width] and [.., keys, values]"),
+        (json!({ "adds_mask": true }), "`adds_mask` without a mask: remove `adds_mask`"),
+        (
+            json!({ "v": 0 }),
+            "needs [.., queries, width], [.., keys, width] and [.., keys, value_width]",
+        ),
     ] {
         assert_rejected(&qkv_and_mask, &[], attention(extra_fields), expected);
     }
@@ -474,7 +482,10 @@ fn forward_references_and_unused_parts_are_rejected() {
     assert_eq!(field, "model.steps");
     assert_eq!(problem, "step 1 (map): reads value 1: steps can read only earlier values");
     let (_, problem) = shape_error(json!([relu(0), relu(0), relu(1)]), &[]);
-    assert_eq!(problem, "step 2 (map): the output does not depend on it: leave it out");
+    assert_eq!(
+        problem,
+        "step 2 (map): the network's output does not depend on this step: remove the step"
+    );
     let (_, problem) = shape_error(json!([]), &[]);
     assert!(problem.contains("there is no such step"), "{problem}");
     let (field, problem) = shape_error(json!([relu(0)]), &[("w", &[3])]);
