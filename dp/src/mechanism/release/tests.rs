@@ -300,7 +300,7 @@ fn large_tables_have_no_use_for_compact_encoding() {
     assert_eq!(large.each_ref().map(|r| r.lane_bits), [29, 30, 32]);
     let [ten, twenty, fifty] = large.each_ref().map(|r| (100.0 * (noise(r) / plain - 1.0)).round());
     let sentence =
-        format!("{ten} % more noise at 10 million, {twenty} % at 20 and {fifty} % at 50");
+        format!("{ten} % more noise at 10 million, {twenty} % at 20 million and {fifty} % at 50 million");
     let guide = include_str!("../../../../docs/researchers/jobs.md");
     assert!(guide.contains(&sentence), "{sentence}");
 }

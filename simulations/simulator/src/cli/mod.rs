@@ -29,7 +29,7 @@ pub use audit::AuditArgs;
 pub use tables::TablesArgs;
 
 const EXIT_CODES: &str = "Exit codes:
-  0  done, and everything that was checked holds
+  0  done, and all checks passed
   1  something is missing, wrong or failed; the message says what to do
   2  the command line is wrong
   3  evidence was refused: changed, incomplete or of another job
