@@ -54,7 +54,8 @@ impl Program {
     }
 }
 
-/// The place of one top-level command of a program. The command keeps its name, because its program dispatches on it.
+/// The place of one top-level command of a program. The command keeps its name, because the program dispatches on that
+/// name.
 #[derive(Debug)]
 pub(crate) struct Route {
     pub program: Program,
@@ -85,7 +86,8 @@ pub(crate) const ROUTES: &[Route] = &[
     top_level(Simulator, "privacy"),
     in_group("privacy", Simulator, "audit"),
     in_group("privacy", Simulator, "secagg"),
-    // Each of these commands merges two definitions: see `query`.
+    // Each of these commands merges the simulator's and the aggregator's command of the same name: see the `query`
+    // module.
     top_level(Simulator, "query"),
     top_level(Aggregator, "query"),
     top_level(Simulator, "regress"),

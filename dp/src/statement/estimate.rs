@@ -4,7 +4,7 @@ use super::{PrivacyStatement, verify};
 use crate::error::DpError;
 
 impl PrivacyStatement {
-    /// Adds, for each adversary with a guarantee, the estimate by privacy-loss distributions
+    /// Adds, for each adversary with a guarantee, an estimate of epsilon from privacy-loss distributions
     /// ([`JobPrivacy::pld_estimate`](crate::JobPrivacy::pld_estimate)). The estimate accompanies the bound but is not
     /// itself a bound. It is omitted in mode `none` and if the noise is too small.
     ///
@@ -24,7 +24,8 @@ impl PrivacyStatement {
         Ok(self)
     }
 
-    /// Recomputes the statement's estimates, if any, from its parameters and compares them.
+    /// Recomputes the statement's estimates, if any, from its parameters and compares the results with the stated
+    /// estimates.
     pub(super) fn verify_estimates(&self) -> Result<(), DpError> {
         let estimates = |statement: &Self| -> Vec<Option<f64>> {
             let claims = statement.claims.iter().flat_map(|c| &c.adversaries);

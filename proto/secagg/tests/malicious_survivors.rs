@@ -155,7 +155,7 @@ fn node_without_a_manifest_reveals_no_shares() {
 }
 
 /// The main attack on secure aggregation: after obtaining the shares of a survivor's self seed, the aggregator also
-/// requests those of its escrow seed, which would unmask its vector.
+/// requests the shares of that survivor's escrow seed. The two seeds together would unmask the survivor's vector.
 #[test]
 fn node_never_reveals_both_share_kinds_for_one_peer() {
     let revealed = RefCell::new(Vec::new());
@@ -276,7 +276,7 @@ fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, 0, 3);
     // Of eleven nodes, two drop out before acknowledging, so nine sign. Two of these send the victim invalid tags, so
-    // it counts seven signatures.
+    // the victim counts seven signatures.
     let colluders = |colluding_nodes: &'static [u16]| {
         move |node: NodeIndex, message: NodeMessage| match message {
             NodeMessage::SurvivorAck(mut ack) if colluding_nodes.contains(&node.0) => {
@@ -296,7 +296,7 @@ fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
     };
     let outcome = run(&mut cluster, &view, &vectors, script);
     assert!(outcome.faults.is_empty(), "seven signatures are a quorum: {outcome:?}");
-    // After a third dropout, the victim has only six valid signers. The others continue.
+    // After a third dropout, the victim has only six valid signers. The other nodes complete the round.
     let view = cluster.view(1, 0, 3);
     let mut dropouts = dropouts;
     dropouts.insert(NodeIndex(8), Kind::SurvivorAck);

@@ -51,7 +51,7 @@ pub fn load_models(
     }
     if models.is_empty() {
         return Err(SimulationError::Data(format!(
-            "every agency keeps {} for itself, and the shared tensors alone cannot predict: to evaluate, put the \
+            "the tensors {} stay at each agency, and the shared tensors alone cannot predict: to evaluate, put the \
              agencies' exported models (`agency-node model export`) into {}",
             personal.names().join(", "),
             run.model("AGENCY").display()

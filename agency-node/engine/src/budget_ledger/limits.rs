@@ -46,7 +46,7 @@ pub struct BudgetStatus {
     pub spent: f64,
     /// Epsilon of the charges and reservations.
     pub committed: f64,
-    /// The limit minus the committed epsilon, or 0 if nothing more fits.
+    /// The limit minus the committed epsilon, or 0 if the whole budget is charged or reserved.
     pub left: f64,
     /// The epsilon limit.
     pub limit: f64,
@@ -56,9 +56,10 @@ pub struct BudgetStatus {
     pub order: u32,
     /// The privacy unit.
     pub unit: ProtectedUnit,
-    /// Share of the limit that is charged or reserved, 0 to 1.
+    /// Share of the limit that is charged or reserved, 0 to 1. It is measured in mu squared (Gaussian differential
+    /// privacy) or Renyi divergence, whichever gives the smaller share, and not in epsilon.
     pub share: f64,
-    /// Fraction of the withheld delta that jobs have consumed, from 0 to 1.
+    /// Fraction of the withheld delta (see `BudgetLimit::kept`) that jobs have consumed, from 0 to 1.
     pub delta_share: f64,
     /// Whether exact sums were released (mode `none`), so that these numbers are not a bound.
     pub unprotected: bool,
@@ -116,7 +117,8 @@ impl BudgetLimit {
         self.terms().epsilon_at(spent)
     }
 
-    /// Returns the fraction of the withheld delta that `terms` consume. They do not fit if it exceeds 1.
+    /// Returns the fraction of the withheld delta that the delta costs in `terms` consume. A result above 1 means that
+    /// these costs exceed the budget.
     pub fn delta_share(&self, terms: &DeltaCost) -> f64 {
         self.terms().delta_share(terms.additive, terms.distance)
     }

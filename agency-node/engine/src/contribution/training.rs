@@ -50,6 +50,7 @@ impl Contribution for Training {
     }
 
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
+        // In the description, "at most in all" refers to the number of vectors in the whole job, including retries.
         let content = match plan.calibration() {
             Some(_) => "; the last rounds sum labels and prediction errors to calibrate the model",
             None if plan.sums_histograms() => {
@@ -71,7 +72,7 @@ impl Contribution for Training {
         table_rows: u64,
     ) -> usize {
         let rate = operation.sampling_rate();
-        // `[repair]` takes a sample even at a sampling rate of 1.
+        // A job with a `[repair]` section drops records at random, so it uses a sample even at a sampling rate of 1.
         let uses_all_records = rate >= 1.0 && spec.repair.is_none();
         if operation.release().is_none() || operation.local.is_some() || uses_all_records {
             return 0;

@@ -1,4 +1,5 @@
-//! Makes rounds without noise deterministic, so that the vector is bit-identical after any crash.
+//! Makes rounds without noise deterministic, so that a node that repeats a round, even after a crash, computes a
+//! bit-identical vector.
 //!
 //! A round is repeated if the aggregator or an agency fails. Two different vectors from one agency would give two sums
 //! whose difference no noise hides. All randomness of such a round is therefore derived from this node's signing key,
@@ -16,7 +17,8 @@ pub(super) fn round_seed(identity: &Identity, job: &JobHash, state: &Digest) -> 
     hash("tributary/exact-round-seed/v1", &[&identity.sign(&round.0)]).0
 }
 
-/// Returns the generator for sampling, record order and rounding. No privacy guarantee depends on it.
+/// Returns the generator for sampling, record order and rounding. A deterministic generator is safe here, because no
+/// privacy guarantee relies on this randomness.
 pub(super) fn randomness(seed: [u8; 32]) -> SecretRng {
     SecretRng::danger_deterministic(seed)
 }

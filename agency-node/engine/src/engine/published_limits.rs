@@ -1,7 +1,7 @@
 //! The policy and budget limits that this node publishes to the aggregator if `publish_limits` is set.
 //!
-//! The limits are sent in a heartbeat frame, which older aggregators accept and ignore. They do not depend on any
-//! record.
+//! The limits are sent in a heartbeat frame, which older aggregators accept and ignore. The limits do not depend on any
+//! data record.
 
 use std::collections::BTreeMap;
 

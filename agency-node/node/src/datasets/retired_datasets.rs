@@ -1,5 +1,5 @@
 //! Keeps the sources (the closures that read the records) of retired datasets outside the engine, so that no new job
-//! can use them until they are reinstated.
+//! can use such a dataset until the dataset is reinstated.
 //!
 //! A running job's dataset stays with the engine until the job ends. This module reads no records.
 

@@ -1,8 +1,8 @@
 //! The node's monotonic time: the system clock, but never earlier than the latest time observed. Expired approvals
 //! therefore stay expired if the clock is set back.
 //!
-//! The latest time is stored in the database. A node cannot detect an expiry if it was down at the time and its clock
-//! was set back before it restarted; see the threat model.
+//! The latest time is stored in the database. A node cannot detect an expiry if the node was down when the approval
+//! expired and the system clock was set back before the restart; see the threat model.
 
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
@@ -12,7 +12,7 @@ use crate::engine::Now;
 /// How far the node's time must advance before it is written to the database again.
 const STORE_AFTER: Duration = Duration::seconds(30);
 
-/// The clock difference above which the operator is warned.
+/// The operator is warned if the system clock is more than this far behind the latest observed time.
 const WARNING_THRESHOLD: Duration = Duration::minutes(5);
 
 /// A clock that never goes backwards.

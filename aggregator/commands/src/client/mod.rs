@@ -1,9 +1,9 @@
 //! The client of the control API, for a remote aggregator or one on this machine ([`local`]). The same service handles
 //! both cases, so each command has one implementation.
 //!
-//! `aggregator connect` creates an identity folder, whose private key is never sent anywhere, and commands use it
-//! through `--identity`. Any command renews the certificate and updates the trusted authorities when that is due.
-//! Connections honour the proxy set in the environment.
+//! `aggregator connect` creates an identity folder, whose private key is never sent anywhere, and commands use that
+//! folder through `--identity`. Any command renews the certificate and updates the trusted certificate authorities when
+//! necessary. Connections honour the proxy set in the environment.
 
 mod catalogue;
 mod identity;
@@ -124,7 +124,8 @@ impl Client {
 }
 
 /// Renews the certificate if that is due, and updates the trusted authorities. Failures are not fatal, because the
-/// current certificate still works. `extends_validity` states whether a new certificate would expire later.
+/// current certificate still works. `extends_validity` states whether a new certificate would expire later than the
+/// current one.
 async fn refresh_credentials(
     folder: &Path,
     channel: &Channel,

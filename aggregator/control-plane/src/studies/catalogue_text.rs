@@ -38,8 +38,8 @@ pub fn search_sections(
 /// Returns the advice for a search without results.
 pub fn no_results_message(words: &str) -> &'static str {
     if words.trim().is_empty() {
-        "No agency offers a dataset yet. Each registers its own (`agency-node dataset add`), and they appear \
-             here once its node is connected"
+        "No agency offers a dataset yet. An agency registers a dataset with `agency-node dataset add`, and the dataset \
+             appears here once the agency's node is connected"
     } else {
         "No dataset matches all of these words. Use fewer words, or none to list all datasets"
     }

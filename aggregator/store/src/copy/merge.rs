@@ -1,7 +1,7 @@
-//! Applies an incremental backup to the database of its base.
+//! Applies an incremental backup to the database of its base, the earlier backup that it builds on.
 //!
-//! Both files have the schema of the software that made them, which may be older than this one, so tables and columns are
-//! taken from the files. Migrations run when the merged file is first opened as a store.
+//! Both files have the schema of the software that made them, which may be older than the running software, so tables
+//! and columns are taken from the files. Migrations run when the merged file is first opened as a store.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The cells in which one column is counted: a public grid at first, then a finer one where the first found many rows.
+//! The cells in which one column is counted: the first round uses a grid built from public knowledge, whose cells with
+//! many rows are then split.
 //!
 //! Edges are round decimal numbers, because real values cluster at round numbers, and researchers use them as group
 //! boundaries.
@@ -12,7 +13,8 @@ pub const MAX_DECIMALS: u8 = 4;
 /// Maximum number of cells of equal width in the first grid.
 const EVEN_CELLS: f64 = 128.0;
 
-/// For skewed columns, the first grid adds nine cells in each of this many powers of ten below the regular cell width.
+/// In case a column is skewed, the first grid has extra edges near zero: plus and minus 1 to 9 times `10^k`, for this
+/// many powers `10^k` below the order of magnitude of the regular cell width.
 const DECADES: i32 = 5;
 
 /// Maximum number of cells that refinement adds to a column.
@@ -76,7 +78,7 @@ impl Grid {
         match (edges.first(), edges.last()) {
             (Some(min), Some(max)) if is_whole => {
                 // There are at most `max - min + 1` integer edges. The edges `min`, `min + 1` and `max`, which may be
-                // fractional, and the cell for missing values add up to 4 more cells.
+                // fractional, and the cell for missing values add at most 4 more cells.
                 limit.min(((max - min) as usize).saturating_add(5))
             }
             _ => limit,
@@ -95,7 +97,8 @@ impl Grid {
     }
 
     /// Splits the cells that have many rows, but not into cells narrower than `10^-decimals`. Returns the finer grid,
-    /// and the number of its cells in each cell of this grid.
+    /// and the number of parts into which each cell of `self` was split. `noise` is the standard deviation of the noise
+    /// in each count.
     pub(super) fn refine(
         &self,
         counts: &[f64],

@@ -1,9 +1,9 @@
 //! The rounds of a statistical analysis: their plan, the encoding of an agency's sum, and the decoding of published
 //! sums.
 //!
-//! With noise, every privacy unit's contribution has an L2 norm of at most 1 and uses the non-compact encoding, so the
-//! sensitivity does not depend on the method. Without noise nothing is clipped, so one lane (32-bit vector element) is
-//! too narrow: each value is a fixed-point number that is split over [`LIMBS`] lanes.
+//! With noise, every privacy unit's contribution has an L2 norm of at most 1 and uses the wide (non-compact) encoding,
+//! so the sensitivity is the same for every statistical method. Without noise nothing is clipped, so one lane (32-bit
+//! vector element) is too narrow: each value is a fixed-point number that is split over [`LIMBS`] lanes.
 
 use tributary_analyses::{PublishedSum, Sensitivity, Shape};
 use tributary_dp::{Encoding, JobPrivacy, Mechanism, Part, ReleaseParameters, SecretRng};
@@ -26,7 +26,8 @@ const LIMB_BITS: u32 = 19;
 /// part.
 const FIXED_POINT_ONE: f64 = (1_u64 << 60) as f64;
 
-/// Plans the rounds. Each round has only one charged attempt: see [`Job::spare_attempts`](crate::Job::spare_attempts).
+/// Plans the rounds. The privacy budget covers only one attempt per round: see
+/// [`Job::spare_attempts`](crate::Job::spare_attempts).
 pub(super) fn plan(job: &PlanInputs<'_>, query: &QuerySpec, shape: Shape) -> PlanResult {
     let parameters = job.wide_parameters(shape.length, 1.0, query.noise_multiplier);
     if !query.is_exact_analysis() {
@@ -43,8 +44,8 @@ pub(super) fn plan(job: &PlanInputs<'_>, query: &QuerySpec, shape: Shape) -> Pla
 
 impl JobSpec {
     /// Returns the smallest noise multiplier with which all rounds of the job's analysis together cost `epsilon`, given
-    /// the agencies' `declared` record counts. The job's own noise multiplier must be positive, but does not affect the
-    /// result.
+    /// the agencies' `declared` record counts. The noise multiplier that is currently set in the job must be positive,
+    /// but does not affect the result.
     ///
     /// # Errors
     /// If the job has no plan, or the epsilon cannot be met.
@@ -93,7 +94,7 @@ impl OperationPlan {
 }
 
 impl Plan {
-    /// Returns the sums that an analysis has published up to this state. Every round is over all agencies.
+    /// Returns the sums that an analysis has published up to this state. Every round's sum includes all agencies.
     #[must_use]
     pub fn published_sums(&self, state: &ModelState) -> Vec<PublishedSum> {
         let agencies = usize::from(self.thresholds.n);

@@ -78,7 +78,7 @@ impl TextSpec {
         let Some(prompt) = &self.prompt else {
             let Some(end) = &self.end else { return Ok(()) };
             let has_file = matches!(self.tokenizer, TokenizerSpec::File { .. });
-            let problem = "without data.text.prompt it needs a model that generates text, and a tokenizer file";
+            let problem = "needs a model that generates text and a tokenizer file if data.text.prompt is not set";
             require(
                 generates_text && (has_file || self.conversation.is_some()),
                 "data.text.end",
@@ -97,7 +97,7 @@ impl TextSpec {
             field,
             "the prompt and data.text.end may each have at most 8,192 bytes",
         )?;
-        let problem = "is for a model that generates text: leave it out if the texts have a label or masked tokens";
+        let problem = "is for a model that generates text: remove the prompt if the texts have a label or masked tokens";
         require(generates_text, field, problem)?;
         parse_prompt(prompt).map_err(|problem| SpecError::new(field, problem))?;
         require(

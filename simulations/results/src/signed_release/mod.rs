@@ -62,7 +62,7 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
         verdict.record_check("released", format!("{at} {text}"));
     }
     if !checked.same_documents_version {
-        let text = "from another software version: the documents' contents other than model, job and datasets were NOT checked. \
+        let text = "another software version wrote the provenance documents: which model, job and datasets they name was checked, but their other contents were NOT. \
          Verify them with the software version that wrote them";
         verdict.record_check("format", text.to_owned());
     }

@@ -204,7 +204,7 @@ fn print_summary(summary: &Summary, out: &Path) {
     let total = summary.seconds.get("total").copied().unwrap_or(0.0);
     if summary.simulated && summary.epsilon.is_some() {
         println!(
-            "           applies to a real run; this simulation's noise is derived from its seed"
+            "           this epsilon holds only for a real run: simulated noise is derived from a public seed"
         );
     }
     println!("rounds     {} in {total:.1} s overall", summary.rounds);

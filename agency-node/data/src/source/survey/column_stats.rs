@@ -9,15 +9,15 @@ use super::{Ambiguity, Setting};
 use crate::source::restored::DATE_ORDERS;
 use crate::source::{ColumnType, Zone};
 
-/// Maximum cells per class that are examined for UTC offsets and two-digit years. These checks only produce warnings
-/// and affect no inferred format, so they may stop early.
+/// Maximum cells per `Class` (the apparent format of a cell's text) that are examined for UTC offsets and two-digit
+/// years. These checks only produce warnings and affect no inferred format, so they may stop early.
 const MAX_EXAMINED: u64 = 1000;
 
 /// The survey statistics of one column.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ColumnStats {
     pub(super) counts: Counts,
-    /// Whether a typed number is a floating-point number.
+    /// Whether any cell that the file format stores as a number, rather than as text, is a floating-point number.
     has_reals: bool,
     /// The pattern, with the day first, of dates whose year has two digits, and how many were found.
     short_years: Option<(String, u64)>,
@@ -160,7 +160,7 @@ impl ColumnStats {
             ),
             UnresolvedSetting::MixedDecimals => (
                 Setting::Decimal,
-                "numbers with decimal points and with decimal commas: use one of them",
+                "numbers with decimal points and with decimal commas: use one decimal mark",
                 decimal.to_owned(),
             ),
             UnresolvedSetting::DateOrder(separator_index) => {
@@ -178,7 +178,7 @@ impl ColumnStats {
             ),
             UnresolvedSetting::Type => (
                 Setting::Type,
-                "its cells may be numbers, where 5.0 is 5, or codes",
+                "its cells may be numbers (5.0 equals 5) or codes (5.0 differs from 5)",
                 "decimal = \".\"  # for codes, keep the section without this line".to_owned(),
             ),
         };

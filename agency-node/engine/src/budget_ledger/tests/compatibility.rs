@@ -59,7 +59,8 @@ fn ledger_of_version_0_1_can_be_read_and_extended() {
     let before = ledger.account("d").unwrap().committed().rdp;
     entries.extend(ledger.reserve("d", "b", &cost(9.0, 2), AT, &identity).unwrap());
     assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), ledger.status("d"));
-    // The accounting method and the fields of new entries are unchanged.
+    // The accounting method and the fields of new entries remain those of Renyi accounting: a new reservation has no
+    // `gaussian` cost.
     let grant = &entries.last().unwrap().body["grant"];
     assert!(grant["lines"]["training"].get("gaussian").is_none(), "{grant}");
     let two_release_rdp = 2.0 * gaussian(9.0).at(order).unwrap();
@@ -97,7 +98,7 @@ fn renyi_only_account_keeps_renyi_accounting() {
 }
 
 /// Checks a grant written by version 0.1.0. Each addition is rounded up, so the total matches only if the kinds of
-/// release are summed in the same order.
+/// release are summed in the same order as in version 0.1.0.
 #[test]
 fn grant_of_version_0_1_has_a_bit_identical_total() {
     let grant: Grant = serde_json::from_value(json!({

@@ -55,8 +55,8 @@ impl<'a> ControlVariates<'a> {
     }
 
     /// Returns the c_i that applies once the vector is in a certified sum: `c_i + (x - y) / (K eta) - c` (Algorithm 1,
-    /// line 12, option II). It uses the quantised `x - y`, so that rounding and clipping keep the mean of all c_i equal
-    /// to c.
+    /// line 12, option II). It uses the quantised `x - y`, which is `change / scale`, so that the mean of all c_i stays
+    /// equal to c despite rounding and clipping.
     pub(super) fn updated_variate(&self, change: &[i64], scale: f64) -> Vec<f32> {
         let divisor = scale * self.total_step_size;
         let update = |((c, client), quantised_change): ((&f32, &f32), &i64)| {

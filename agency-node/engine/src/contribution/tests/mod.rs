@@ -157,8 +157,8 @@ fn large_batch_is_chunked_and_gives_the_same_sum() {
     );
 }
 
-/// Returns a table of 600 persons with 1 to 16 records each: the text has up to 20, and the reader drops those beyond
-/// the per-person maximum. A person's records are identical, so their gradients do not cancel.
+/// Returns a table of 600 persons with 1 to 16 records each: the CSV input has up to 20 per person, and the reader
+/// drops those beyond the per-person maximum. A person's records are identical, so their gradients do not cancel.
 fn table_of_persons() -> (Dataset, DataSpec) {
     let numeric = FeatureSpec::numeric("x", 0.0, 600.0, Transform::Identity);
     let mut spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
@@ -368,7 +368,7 @@ fn silo_level_update_is_clipped_as_one_unit() {
 }
 
 /// The quantisation scale varies inversely with the clip norm, so a clipped unit always has the same integer norm. The
-/// count reports how many units were within the clip norm.
+/// vector's last element is a count, to which each unclipped unit adds 1/2 and each clipped unit -1/2.
 #[test]
 fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
     let numeric = FeatureSpec::numeric("x", 0.0, 1000.0, Transform::Identity);
@@ -423,7 +423,7 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
 }
 
 /// Prepends one record to a table that has more records than declared. A cap at the declared count would displace
-/// another record; the sums must differ only by the new one.
+/// another record; the sums must differ only by the prepended record.
 #[test]
 fn added_unit_displaces_no_other_from_a_private_sum() {
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });

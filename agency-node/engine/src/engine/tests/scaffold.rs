@@ -186,7 +186,7 @@ fn node_stops_participating_if_it_cannot_tell_whether_its_vector_was_summed() {
 }
 
 /// Like a control variate, Adam's moment estimates enlarge the state, and the size limit of a transfer must allow for
-/// them.
+/// the larger state.
 #[test]
 fn state_with_adam_moments_can_be_transferred() {
     let adam = job()

@@ -1,7 +1,7 @@
 //! The `agency-node budget plan` command, which forecasts what still fits a dataset's budget.
 //!
-//! The command only reads the budget ledger. A job's plan is derived as when the aggregator offers the job, which needs
-//! no keys.
+//! The command only reads the budget ledger. It derives a job's plan in the same way as for a job that the aggregator
+//! offers. Deriving a plan needs no cryptographic keys.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -60,7 +60,7 @@ struct Forecast {
     dataset: String,
     /// Epsilon spent and reserved now.
     committed: f64,
-    /// Epsilon after the job.
+    /// The account's total epsilon if the job were added.
     would_be: f64,
     /// The account's epsilon limit.
     limit: f64,
@@ -74,7 +74,7 @@ struct Forecast {
     largest_rounds: u32,
     /// How many such jobs fit one after the other.
     jobs: u32,
-    /// Used fraction of the delta that is reserved for masking, sampling and cryptography.
+    /// Used fraction of the delta that is reserved for masking failure, noise sampler error and cryptographic failure.
     delta_share: f64,
     /// Whether exact sums were released, so that the dataset's privacy loss is unbounded.
     unprotected: bool,
@@ -217,7 +217,8 @@ impl fmt::Display for Forecast {
         writeln!(f, "  share of the whole budget       {:.2} %", self.share * 100.0)?;
         writeln!(f, "  maximum rounds that fit         {}", self.largest_rounds)?;
         write!(f, "  consecutive such jobs that fit  {}", self.jobs)?;
-        // Mention the reserved delta only once more than a tenth of it is used.
+        // Mention the reserved delta only if more than a tenth of it is used. Part of each job's delta cost is
+        // proportional to `1 + e^limit`, which is why a lower epsilon limit lets more jobs fit the reserved delta.
         if self.delta_share > 0.1 {
             write!(
                 f,

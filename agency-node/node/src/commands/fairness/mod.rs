@@ -124,7 +124,7 @@ fn attribution(job: &Job, state: &ModelState) -> anyhow::Result<Attribution> {
     }
     match job.fairness(state).map(|fairness_report| fairness_report.verdict) {
         Some(Verdict::Pass) => {
-            bail!("the model of job {name} has passed: there is no gap to explain")
+            bail!("the model of job {name} has passed its fairness gate: there is no gap to explain")
         }
         Some(_) if plan.is_ended_by_fairness_verdict(state) => {
             bail!(
@@ -135,7 +135,7 @@ fn attribution(job: &Job, state: &ModelState) -> anyhow::Result<Attribution> {
             bail!("the attribution of job {name} cannot be distinguished from noise")
         }
         _ => bail!(
-            "{} of {} rounds of job {name} were certified here, and attribution needs the last ones",
+            "{} of {} rounds of job {name} are certified at this node, but attribution needs the job's final rounds",
             state.completed,
             plan.rounds
         ),

@@ -1,4 +1,4 @@
-//! Stores data stewards' passkeys and the requester of each request.
+//! Stores data stewards' passkeys and who requested each job or study.
 
 use std::collections::BTreeMap;
 

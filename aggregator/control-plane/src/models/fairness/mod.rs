@@ -26,9 +26,9 @@ use crate::view::View;
 /// Limits concurrent computations of fairness results. They are CPU-intensive, and must not starve running rounds.
 static COMPUTATION_PERMITS: Semaphore = Semaphore::const_new(2);
 
-/// Loads a job's fairness results and waiver, or returns `None` if it compares no groups. The state may be gigabytes,
-/// so it is read only for small models whose attribution (each agency's estimated influence on the gap between groups)
-/// needs the clip norm.
+/// Loads a job's fairness results and any waiver of its fairness gate, or returns `None` if the job compares no groups.
+/// The model state may be gigabytes, so it is read only for small models whose attribution (each agency's estimated
+/// influence on the gap between groups) needs the clip norm.
 ///
 /// # Errors
 /// From the store.
@@ -69,7 +69,7 @@ pub async fn results_visible_to(
     member: Option<&Member>,
 ) -> Result<Option<Fairness>, OperationError> {
     // Return no results for a damaged job instead of failing, so that its status can be shown. The gate still blocks
-    // its export, because the gate reads the manifest.
+    // the export of the job's model, because the gate reads the manifest instead of the job file.
     if job.archive.is_some() || !job.spec().is_ok_and(|spec| spec.fairness.is_some()) {
         return Ok(None);
     }
@@ -95,7 +95,8 @@ pub async fn results_visible_to(
     Ok(results.filter(|results| is_finished || results.checked.is_some()))
 }
 
-/// Returns a job's status. For a finished job with fairness results, it includes them and the job file.
+/// Returns a job's status. For a finished job with fairness results, the status includes those results and the job
+/// file.
 ///
 /// # Errors
 /// As [`resolve_job`](crate::jobs::job_names::resolve_job) and [`results_visible_to`].

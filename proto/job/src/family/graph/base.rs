@@ -1,8 +1,8 @@
 //! Pretrained weights of a custom network, from a public file that every agency holds.
 //!
 //! A pretrained tensor is either frozen, or fine-tuned by training its difference from the weights in the file. The
-//! file itself is never transmitted. A value is a network input or the output of a step. Values that depend only on the
-//! record and frozen tensors are the same in every round, so a node caches them per record.
+//! file itself is never transmitted. In this module, a *value* is a network input or the output of a step. Values that
+//! depend only on the record and frozen tensors are the same in every round, so a node caches them per record.
 
 use std::collections::BTreeSet;
 

@@ -68,7 +68,8 @@ fn suppressed_count_reports_only_an_upper_bound() {
     let total = total([(500.0, 100.0), (20.0, 1.0), (3.0, 0.0), (0.0, 0.0), (0.0, 0.0)]);
     let answer = by_port().answer(&total, noisy(20.0)).unwrap();
     assert_eq!(names(&answer), ["EWR", OTHERS]);
-    // The bound is 3 + 2 standard deviations, and merging four groups doubles the standard deviation of 20.
+    // The bound is 5 standard deviations (the suppression threshold of 3, plus a margin of 2), and merging four groups
+    // doubles the standard deviation of 20.
     let few = Figure { value: None, within: Some((0.0, 5.0 * 20.0 * 2.0)) };
     assert_eq!(figure(&answer.rows[1][1]), few);
     assert_eq!(

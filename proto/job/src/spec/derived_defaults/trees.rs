@@ -5,7 +5,8 @@ use super::networks::mu;
 use super::{DefaultSettings, JobSpec, ModelSpec};
 use crate::family::trees::{self, Method, Trees};
 
-/// Typical Fisher information per record: the loss curvature at a positive rate of one in four.
+/// Typical Fisher information per record: the curvature `p * (1 - p)` of the log loss, rounded, if a fraction
+/// `p = 0.25` of the labels is positive.
 const FISHER_INFORMATION_PER_RECORD: f64 = 0.2;
 
 /// Maximum rounds of greedy trees with early stopping.
@@ -48,8 +49,8 @@ impl OpenTreeSettings {
     /// Removes the unset and the derived settings from a job file.
     pub(super) fn leave_out(self, job: &JobSpec, file: &mut toml::Table) {
         let Some(trees) = job.model.family().forest() else { return };
-        // If the method is open, `trees_per_round` may still change, so a capacity equal to `rounds * trees_per_round`
-        // is a coincidence.
+        // If the method is open, `trees_per_round` may still change, so a capacity (`model.trees`) equal to
+        // `rounds * trees_per_round` is a coincidence.
         let is_capacity_derived = !self.method
             && job.training.rounds.checked_mul(trees.trees_per_round) == Some(trees.trees);
         for (is_open, section, key) in [
@@ -86,7 +87,8 @@ impl OpenTreeSettings {
         }
     }
 
-    /// Copies the open settings that a continued model must share with the `earlier` one. They are no longer open then.
+    /// Copies the open settings that a continued model must share with the `earlier` one. The copied settings are no
+    /// longer open.
     pub(super) fn inherit(&mut self, model: &mut ModelSpec, earlier: &ModelSpec) {
         let (ModelSpec::Trees(trees), ModelSpec::Trees(earlier)) = (model, earlier) else { return };
         if self.method || trees.method == earlier.method {
@@ -115,6 +117,7 @@ impl OpenTreeSettings {
 /// Chooses the open model settings and rounds of a tree job with this many records.
 pub(super) fn fill_model(job: &mut JobSpec, records: u64) {
     let open = job.open.trees;
+    // `before_thirteen` means that the defaults must avoid the features of manifest version 13.
     let method = if job.open.before_thirteen {
         Method::Random
     } else if job.privacy.mode.is_private() {
@@ -160,7 +163,7 @@ fn greedy_learning_rate(job: &JobSpec, records: u64) -> f32 {
     (40.0 / job.training.rounds.max(1) as f32).clamp(by_size, 2.5)
 }
 
-/// Returns the default number of rounds. Large tables have a higher signal-to-noise ratio and benefit from more.
+/// Returns the default number of rounds. Large tables have a higher signal-to-noise ratio and benefit from more rounds.
 fn default_rounds(job: &JobSpec, method: Method, records: u64) -> u32 {
     let information = FISHER_INFORMATION_PER_RECORD * records as f64;
     match method {
