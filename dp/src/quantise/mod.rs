@@ -18,7 +18,7 @@
 //! coordinates of a tile are dependent only through the shared bits, which move a probability by less than 2^-16: the
 //! covariance of their roundings is at most 2^-34. Privacy asks nothing of U except that it does not depend on the
 //! data: the result always differs from x by less than 1, and with the same U the results for x and y differ by less
-//! than |x - y| + 1, whatever U is and even if it were known.
+//! than |x - y| + 1, whatever U is and even if an adversary knew U.
 
 use aes::Aes256;
 use ctr::Ctr128BE;
@@ -133,7 +133,7 @@ fn quantise_tiles<T, L, R>(
 }
 
 /// Creates the source of U's bits: AES-256-CTR with a fresh key from `rng` for each vector, so that no key is used for
-/// two streams. It is several times faster than ChaCha20.
+/// two streams. AES-256-CTR is several times faster than ChaCha20.
 fn new_keystream<R: RngCore + CryptoRng + ?Sized>(rng: &mut R) -> Ctr128BE<Aes256> {
     let mut key = Zeroizing::new([0_u8; 32]);
     rng.fill_bytes(&mut *key);

@@ -124,7 +124,7 @@ fn verification_detects_every_tampered_claim() {
     assert!(reread(with_unknown_field).is_err(), "unknown fields must be rejected");
 }
 
-/// Format 1 states the guarantee against the public assuming no dropouts.
+/// In format 1, the guarantee for the adversary "the public" assumes that no agency drops out.
 #[test]
 fn format_1_statement_verifies_under_its_own_assumptions() {
     let new = statement();

@@ -1,6 +1,6 @@
 //! Tests single sign-on against a third-party OpenID provider, npm's `oidc-provider`, over TLS, with a plain HTTP
-//! client and with a real browser. The steps are in `tests/python/sign_in.py` and use the guide's settings and
-//! commands.
+//! client and with a real browser. The steps are in `tests/python/sign_in.py` and use the settings and commands of
+//! `docs/central/sign-in.md`.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -64,7 +64,7 @@ pub fn provider() -> Option<PathBuf> {
     let source = tributary_tests::root().join("tests/provider");
     let provider_dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("provider");
     fs::create_dir_all(&provider_dir).unwrap();
-    // The sign-in test and the desk test may install the provider concurrently.
+    // Tests in this file and in `desk.rs` may install the provider concurrently.
     let lock_file = File::create(provider_dir.join("turn")).unwrap();
     lock_file.lock().unwrap();
     for name in ["package.json", LOCK, "provider.mjs"] {

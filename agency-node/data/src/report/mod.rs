@@ -1,8 +1,8 @@
-//! The data quality report, which shows the data's owner how a table fits a job before it runs.
+//! The data quality report, which shows the data's owner how a table fits a job before the job runs.
 //!
 //! It reads every row, valid or not, and counts each column's cells: total, missing, non-numeric, out of bounds and
-//! unlisted. All of it depends on records and stays at the agency. The unlisted values themselves are stored separately
-//! and shown only on request.
+//! unlisted (a category value that the job does not list). The whole report depends on records and stays at the agency.
+//! The unlisted values themselves are stored separately and shown only on request.
 
 mod display;
 mod groups;
@@ -59,7 +59,7 @@ pub struct Report {
     pub groups: Vec<GroupReport>,
     /// Codes that the mapping's code tables do not list.
     pub unmapped: Vec<UnmappedCodes>,
-    /// The first error that strict reading would return.
+    /// The error that strict reading, which fails at the first unusable row instead of skipping it, would return.
     pub first_problem: Option<DataError>,
 }
 

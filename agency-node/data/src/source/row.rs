@@ -314,7 +314,8 @@ impl<'a> Cell<'a> {
             Self::Text(text) => match number::parse_amount(text) {
                 Some(value) => Number::Finite(value),
                 None if matching::is_missing(text) => Number::Missing,
-                // A single letter may be a code: `f` means female as often as false.
+                // A single letter may be a code: `f` can mean "female" as well as "false", so it is not read as a
+                // boolean.
                 None if text.len() == 1 => Number::Invalid,
                 None => match matching::parse_bool(text) {
                     Some(truth) => Number::Finite(f64::from(u8::from(truth))),

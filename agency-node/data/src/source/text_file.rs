@@ -26,7 +26,8 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
     let refusal = |problem: &str| Err(DataError::Unsupported(problem.to_owned()));
     let is_packed = container != Container::Plain;
     let has_header = !matches!(format, Format::Jsonl | Format::Fixed);
-    // No record may make a registered table unreadable, so only its header is checked for another format.
+    // No record may make a registered table unreadable, so only such a table's header line is checked for the signature
+    // (magic bytes) of another file format.
     let signature = match (options.is_registered, has_header) {
         (false, _) => &start[..],
         (true, true) => first_line(&start),
@@ -58,7 +59,7 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
         )),
         (Format::Fixed, _) => match options.part.layout.clone() {
             Some(layout) => Ok(Box::new(FixedWidthTable::new(bytes, layout, options))),
-            None => refusal("fixed-width text needs a layout: name its file with --layout"),
+            None => refusal("fixed-width text needs a layout: name the layout file with --layout"),
         },
         _ => {
             let dialect = CsvDialect {

@@ -39,6 +39,7 @@ pub struct RemoteTrainer {
     dimension: usize,
     outputs: usize,
     window_tokens: usize,
+    /// Whether calls add records to the trainer's cache of frozen-layer outputs.
     writes_cache: bool,
 }
 
@@ -49,6 +50,7 @@ struct Arguments<'a> {
     parameters: &'a [f32],
     rows: Rows<'a>,
     labels: &'a [f32],
+    /// The number of rows of each privacy unit or, for `Method::Descend`, of each batch.
     units: Option<&'a [u32]>,
     batched: bool,
 }

@@ -5,9 +5,9 @@ use tributary_job::model::history::{Best, Evaluations};
 use tributary_job::{ModelState, Normalisation, Operation, Plan};
 use tributary_store::{Store, StoreError};
 
-/// Builds the state after `completed` rounds, without parameters. A model card needs only its round count, evaluations
-/// and fairness sums. `sums` are those of the evaluation rounds and `group_sums` those of the fairness rounds, each
-/// with its round number.
+/// Builds the state after `completed` rounds, without parameters. A model card needs only the state's round count,
+/// evaluations and fairness sums. `sums` are those of the evaluation rounds and `group_sums` those of the fairness
+/// rounds, each with its round number.
 pub fn state_without_parameters(
     plan: &Plan,
     completed: u32,

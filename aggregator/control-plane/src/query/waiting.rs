@@ -9,7 +9,7 @@ use tributary_wire::session::RefusalCode;
 
 use crate::jobs::status::JobStatus;
 
-/// Ordinary waits are not reported during this initial period.
+/// For this long at the start of a wait, only deferrals by agencies are reported.
 const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 /// The agencies that prevent a job from starting.
@@ -26,7 +26,7 @@ impl MissingAgencies {
     pub fn from_status(status: &JobStatus) -> Option<Self> {
         let (agencies, why) = match status.wait_reason.as_ref()? {
             WaitReason::AgenciesMissing { agencies } => {
-                (agencies, "it is not connected with this dataset")
+                (agencies, "it is not connected, or does not offer this dataset")
             }
             WaitReason::AgenciesOutdated { agencies } => {
                 (agencies, "its software is too old for this query, and needs an update")

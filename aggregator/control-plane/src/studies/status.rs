@@ -14,7 +14,7 @@ use tributary_wire::session::StudyAnswer;
 
 use crate::text::sanitize_json;
 
-/// Number of hex digits of a study's hash shown in lists, both here and at the agencies.
+/// Number of hex digits of a study's hash shown in lists, both at the aggregator and at the agencies.
 pub const SHORT_HASH_DIGITS: usize = 12;
 
 /// A study, as `access status --json` prints it.
@@ -127,7 +127,7 @@ impl AgencyDecision {
             ApprovalState::UnknownDataset => "has no such dataset".to_owned(),
             ApprovalState::NotJoined => "not asked until it has joined the project".to_owned(),
             ApprovalState::Outdated => {
-                "not asked: its software is too old for a study that names its columns or a project"
+                "not asked: its software is too old for a study that lists columns or belongs to a project"
                     .to_owned()
             }
         }
@@ -152,8 +152,8 @@ impl StudyStatus {
         self.hash.get(..SHORT_HASH_DIGITS).unwrap_or(&self.hash)
     }
 
-    /// Whether the study was closed deliberately. A study also ends when its requester is revoked, but its stored
-    /// submitter name is then changed, which distinguishes the two cases.
+    /// Whether the study was closed deliberately. A study also ends when its requester is revoked, but `submitter` then
+    /// has a revocation suffix, which distinguishes the two cases.
     pub fn is_closed(&self) -> bool {
         self.ended_on.is_some() && member_of(&self.submitter) == self.submitter
     }
@@ -219,7 +219,7 @@ impl StudyStatus {
             ("asked by", format!("{} on {}", self.submitter, study.asked.on)),
             ("purpose", study.purpose.clone()),
             ("research", format!("{}, {commercial}{ethics}", study.research)),
-            ("allows", format!("{operations}; at most epsilon {} of each budget", study.epsilon)),
+            ("allows", format!("{operations}; at most epsilon {} in total from the dataset's budget at each agency", study.epsilon)),
             (
                 "columns",
                 if study.columns.is_empty() {

@@ -124,7 +124,8 @@ async fn open_study_quota_applies_per_researcher_and_not_to_operators() {
     }
 }
 
-/// A user opens and closes studies in a loop. Agencies receive each one, and all are retained at first.
+/// A user opens and closes studies in a loop. Agencies receive each study, so closed ones count too. The oldest closed
+/// studies are pruned at the user's next request.
 #[tokio::test]
 async fn closed_studies_count_towards_daily_quota_and_oldest_are_pruned() {
     let fixture = Fixture::new().await;

@@ -25,7 +25,8 @@ impl Coordinator {
         }
     }
 
-    /// Stops further attempts without ending the job at any agency, so that it can resume with the newest state.
+    /// Stops further attempts without ending the job at any agency, so that the job can resume once an operator has
+    /// restored the aggregator's newest state.
     pub(super) fn halt(&mut self, reason: String, effects: &mut Vec<Effect>) {
         if self.halted.is_none() {
             effects.push(Effect::Note(reason.clone()));
@@ -66,7 +67,7 @@ impl Coordinator {
             "this aggregator's state is older than that of its agencies (they have up to {newest} certified rounds, \
              the aggregator has {}): it was restored from a backup that does not hold their newest rounds, and these \
              rounds cannot be repeated. Agencies that are ahead: {}. Nothing was released twice. The job waits: \
-             restore the newest aggregator.db and start the service again, or, if it is lost, cancel the job and \
+             restore the newest aggregator.db and start the service again, or, if that file is lost, cancel the job and \
              submit it again",
             self.state.completed,
             ahead.join(", ")

@@ -35,7 +35,7 @@ pub struct RegressArgs {
     /// A column of survey weights.
     #[arg(long, value_name = "COLUMN")]
     weight: Option<String>,
-    /// Add a term for every agency but the first. The agencies' policies must allow it.
+    /// Add an indicator term for every agency but the first. Each agency's policy must allow `agency_effects`.
     #[arg(long)]
     agency_effects: bool,
 }

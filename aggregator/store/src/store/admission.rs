@@ -45,8 +45,8 @@ impl Store {
             .ok()
             .and_then(|moved_at| moved_at.format(&Rfc3339).ok());
         Err(self.unsuitable(format!(
-            "its state has moved to {destination} at {}: name that database under [store] in aggregator.toml. To use \
-             this database instead, losing all changes since the move, including revocations, run `aggregator store \
+            "its state has moved to {destination} at {}: name the new database under [store] in aggregator.toml. To use \
+             the old one instead, losing all changes since the move, including revocations, run `aggregator store \
              reopen`",
             moved_at.unwrap_or_default()
         )))

@@ -35,8 +35,9 @@ pub(super) fn loss_range(mechanism: &LossMechanism, direction: Direction, tail: 
     }
 }
 
-/// Puts the loss of one release on a grid of the given step. Outputs of probability at most `tail`
-/// on each side are counted as infinite loss, or as the lowest loss on the grid.
+/// Puts the loss of one release on a grid of the given step. Outputs of probability at most `tail` on each side are cut
+/// off: the high-loss tail counts as infinite loss and, for a continuous output, the low-loss tail counts as the lowest
+/// loss on the grid.
 pub(super) fn discretise(
     mechanism: &LossMechanism,
     direction: Direction,
@@ -134,9 +135,9 @@ fn integrate(
     }
 }
 
-/// The output distributions of a sampled Gaussian mechanism on neighbouring datasets: `sum_i w_i N(i, sigma^2)` with a
-/// group of privacy units, and `N(0, sigma^2)` without it. `w_i` is the binomial probability that `i` of them are
-/// sampled.
+/// The output distributions of a sampled Gaussian mechanism on neighbouring datasets: `sum_i w_i N(i, sigma^2)` if the
+/// dataset contains a given set of `group` privacy units, and `N(0, sigma^2)` if it does not. `w_i` is the binomial
+/// probability that `i` of these units are sampled.
 struct Mixture {
     direction: Direction,
     sigma: f64,

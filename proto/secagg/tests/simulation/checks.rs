@@ -25,7 +25,7 @@ pub struct Checks {
     sent_once: BTreeMap<(NodeIndex, Digest, String), Digest>,
     /// The nodes that uploaded in each attempt.
     uploads: BTreeSet<(NodeIndex, RoundAttempt)>,
-    /// Which kind of a node's shares was revealed under a context.
+    /// The kind of share, "self" or "escrow", that was revealed, by context and by the node whose secret was shared.
     revealed: BTreeMap<(Digest, NodeIndex), &'static str>,
     /// Digest of the certified result of a round.
     certified: BTreeMap<u32, Digest>,

@@ -1,8 +1,8 @@
 //! The accept loop, which turns a listening socket into authenticated connections.
 //!
 //! Handshakes run concurrently, limited in number and duration. A connection is closed when its member or certificate
-//! is revoked, its certificate expires, its CA is no longer trusted, an anonymous client exceeds its lifetime, or the
-//! server stops.
+//! is revoked, its certificate expires, its CA is no longer trusted, an anonymous client has been connected for
+//! `anonymous_lifetime`, or the server stops.
 
 use std::future::Future;
 use std::io;
@@ -42,8 +42,8 @@ pub(crate) struct PeerStream {
 }
 
 /// Why the server closed a connection. The variant's name appears in the log. `CertificateEnded` means that the
-/// client's certificate expired, and `AuthorityGone` that it no longer verifies under the current CAs and their
-/// revocation lists.
+/// client's certificate expired, and `AuthorityGone` that the certificate no longer verifies under the current CAs and
+/// their revocation lists.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum CloseReason {
     Revoked,

@@ -126,7 +126,7 @@ pub struct RefusalReason {
     /// The special case of that code, if any.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     pub detail: Option<RefusalDetail>,
-    /// The message for display. Any numbers in it, such as policy limits, are public.
+    /// The message for display. It contains only numbers that are public, such as policy limits.
     pub text: String,
 }
 

@@ -25,7 +25,7 @@ struct Job {
     /// The number and restart count of the last key epoch that the node responded to.
     answered_epoch: Option<(u32, u8)>,
     client_state: Option<Secret>,
-    /// An identifier of the table that determines the job's held-out records.
+    /// Identifies the loaded table to which the job is pinned, so that the job's held-out records cannot change.
     held_out: Option<String>,
 }
 

@@ -26,7 +26,7 @@ use super::disk::Disk;
 use crate::error::SimulationError;
 use crate::trainers::{self, TrainerKind};
 
-/// The name by which filters in `SIMULATE_LOG` select this module. It does not follow the module path.
+/// The name by which filters in `SIMULATE_LOG` select this module. The name differs from the module's Rust path.
 const LOG_TARGET: &str = "tributary_simulations::federation::node";
 
 /// The configuration of a virtual node.

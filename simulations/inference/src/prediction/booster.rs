@@ -1,4 +1,5 @@
-//! `simulate predict --xgboost`: an XGBoost model together with the inputs on which it agrees with the released trees.
+//! `simulate predict --xgboost`: exports the released trees as an XGBoost model, and encodes a table's rows so that
+//! XGBoost makes the same predictions for them as the released trees.
 
 use std::fs;
 use std::path::Path;

@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 
 use crate::summary::CurvePoint;
 
-/// Minimum number of measurements. With five, one ordering in 120 is monotone by chance.
+/// Minimum number of measurements. With five, the chance that a random ordering rises throughout is 1/120, which is
+/// just below `SIGNIFICANCE`.
 const MIN_POINTS: usize = 5;
 /// Significance level of the trend test.
 const SIGNIFICANCE: f64 = 0.01;
 /// Smallest improvement worth more rounds: relative for the loss, and absolute for AUC, accuracy or explained variance.
 const MIN_GAIN: f64 = 0.005;
-/// The value that replaces `MIN_GAIN` for a run with default hyperparameters.
+/// The value that replaces `MIN_GAIN` for a run whose rounds and learning rate are at least the defaults.
 const MIN_GAIN_WITH_DEFAULTS: f64 = 0.01;
 
 /// The properties of a run, besides its learning curve, that determine whether more training would help.
@@ -48,9 +49,10 @@ pub enum Gain {
 }
 
 impl Convergence {
-    /// Assesses the convergence of a run. A private run with default training counts as converged. Its curve rises to
-    /// the end whatever the number of rounds, because each round spends more of the privacy budget, and the default
-    /// number of rounds already balances further training against the extra noise per round that it would need.
+    /// Assesses the convergence of a run. A differentially private run with `has_default_training` counts as converged.
+    /// Its curve rises to the end whatever the number of rounds, because each round spends more of the privacy budget,
+    /// and the default number of rounds already balances further training against the extra noise per round that it
+    /// would need.
     pub fn from_run(curve: &[CurvePoint], run: RunProperties) -> Self {
         match run {
             RunProperties { stopped_early: true, .. }
@@ -92,8 +94,9 @@ impl Convergence {
 }
 
 /// Returns the total increase of `values` if the Mann-Kendall test finds a significant upward trend (Mann 1945, Kendall
-/// 1975). The size comes from the median pairwise slope (Sen 1968), which is robust to outliers. If a curve approaches
-/// its limit as `1 / rounds`, its rise over the second half of training equals the rise that is still possible.
+/// 1975). The increase is the number of rounds spanned times the median pairwise slope (Sen 1968), which is robust to
+/// outliers. If a curve approaches its limit as `1 / rounds`, its rise over the second half of training equals the rise
+/// that is still possible.
 fn significant_rise(values: &[(u32, f64)]) -> Option<f64> {
     let (mut inversions, mut slopes) = (0, Vec::new());
     for (at, (round, value)) in values.iter().enumerate() {

@@ -1,6 +1,7 @@
 //! Derives the job settings of a BERT-style encoder from its `config.json`.
 //!
-//! The job identifies the base by its hash, which older nodes also understand. The parent module handles decoders.
+//! The job identifies the base model by the SHA-256 of its weights file, a form that older nodes also understand. The
+//! parent module handles decoders.
 
 use serde_json::Value as Json;
 use toml::{Table, Value};
@@ -59,8 +60,8 @@ pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
 }
 
 /// Sets the default trainable parameters: adapters on the last block, which take a few seconds per round, or only the
-/// classification head if `head_only` is set, as it is for jobs with differential privacy unless they classify text
-/// pairs. With 2,700 texts at epsilon 4, the AUC is 0.1 higher with the head alone than with adapters
+/// classification head if `head_only` is set. `head_only` is set for jobs with differential privacy, except those that
+/// classify text pairs. With 2,700 texts at epsilon 4, the AUC is 0.1 higher with the head alone than with adapters
 /// (`docs/reference/accuracy.md`).
 pub(super) fn set_default_adapters(section: &mut Table, head_only: bool) {
     let default_lora =

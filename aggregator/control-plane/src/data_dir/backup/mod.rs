@@ -50,8 +50,8 @@ fn parts(dir: &DataDir, is_rotating: bool) -> Vec<BackupPart> {
         // An existing configuration takes precedence over the one in the backup.
         part(crate::config::FILE, RestoreRule::KeepExisting, false),
         part("ca.pem", RestoreRule::MustMatch, false),
-        // The release key is created for the first signed model release, so an existing one has signed releases and
-        // must be kept.
+        // The release key is created for the first signed model release, so a key that is already in the directory has
+        // been used to sign a release and must be kept.
         part("release-key.pem", RestoreRule::KeepExisting, true),
         part("signing-key.hex", RestoreRule::MustMatch, true),
     ];
@@ -103,7 +103,7 @@ pub async fn create(
         Some((base, _)) => {
             let base = base.path().display();
             why_full =
-                Some(format!("{base} predates an upgrade, or belongs to a different history"));
+                Some(format!("{base} predates an upgrade, or the current state does not descend from that backup"));
             None
         }
         None => None,
@@ -126,7 +126,7 @@ pub fn verify(file: &Path) -> anyhow::Result<Vec<BackupFile>> {
 }
 
 /// Restores a backup into a directory that has no database. `keys` is a folder with the secret keys, needed if the
-/// backup omits them. Keys that are already in the directory are kept.
+/// backup omits them. Keys that are already in `dir` are kept.
 ///
 /// # Errors
 /// If the backup or one of its bases is damaged, or the directory has conflicting files. Nothing is changed in either
@@ -173,7 +173,7 @@ fn parts_to_restore(dir: &DataDir, contents: &Contents) -> Vec<BackupPart> {
 /// failure, so that the restore can be repeated.
 ///
 /// # Errors
-/// If that database is not empty, or as [`DataDir::copy_state`].
+/// If the PostgreSQL database is not empty, or as [`DataDir::copy_state`].
 pub async fn move_to_database_server(dir: &DataDir) -> anyhow::Result<()> {
     let settings = dir.store_settings()?;
     if settings.database.is_none() {

@@ -18,7 +18,8 @@ use crate::hub::{Hub, ended_jobs, is_temporary};
 /// The retry delay after a job's first failure. Each further failure doubles the delay.
 const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Maximum retry delay, so that a job resumes within this time after an operator restores a stored object.
+/// Maximum retry delay, so that a job resumes within this time after an operator restores a missing or damaged object
+/// in the object store.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Maximum retry delay for a job whose task was running. Restarting the task closes its agencies' sessions, which
@@ -186,8 +187,8 @@ impl Hub {
         Ok(())
     }
 
-    /// Notifies an agency of a job's end, on a later tick if its queue is full. A disconnected node is notified when it
-    /// connects.
+    /// Notifies an agency of a job's end, on a later tick if the send queue of the agency's session is full. A
+    /// disconnected node is notified when it connects.
     pub(super) fn send_end(&mut self, agency: &str, hash: [u8; 32]) {
         let Some(session) = self.sessions.get(agency) else { return };
         if let Err(TrySendError::Full(_)) = session.frames.try_send(ended_jobs::job_end_frame(hash))
@@ -217,12 +218,12 @@ fn describe_failure(id: &str, error: &anyhow::Error) -> (PauseReason, String) {
             let name = object.rsplit('/').next().unwrap_or_default();
             format!(
                 "the object {name} of a model that the job needs {fault}. The job resumes when an operator has \
-                 restored the object; `aggregator job cancel {id}` ends it"
+                 restored the object; `aggregator job cancel {id}` ends the job"
             )
         }
         Some(_) => format!(
             "the job's stored state cannot be read, and the aggregator's log says why. The job resumes when an \
-             operator has repaired that; `aggregator job cancel {id}` ends it"
+             operator has fixed the cause; `aggregator job cancel {id}` ends the job"
         ),
         None => format!("{error:#}"),
     };

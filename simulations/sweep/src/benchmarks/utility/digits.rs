@@ -21,7 +21,8 @@ const INPUTS: usize = (SIDE / POOL) * (SIDE / POOL);
 /// Maximum decompressed size of a file, in bytes.
 const MAX_UNPACKED_BYTES: u64 = 64 << 20;
 
-/// Reads the raw files of `dir`.
+/// Reads the raw files of `dir`. With `validation`, the held-out images are discarded, and every fifth training image
+/// of each writer is used for evaluation instead.
 ///
 /// # Errors
 /// A file that is missing, damaged, or does not fit the others.

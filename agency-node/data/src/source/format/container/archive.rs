@@ -24,8 +24,8 @@ const COMPANIONS: [&str; 16] = [
 /// An open archive.
 pub(in crate::source) type Archive = ZipArchive<BufReader<File>>;
 
-/// Reads the directory of an archive. `file_kind`, such as "workbook" or "zip archive", describes the file in error
-/// messages.
+/// Reads the central directory (the list of members) of a zip file. `file_kind`, such as "workbook" or "zip archive",
+/// describes the file in error messages.
 pub(in crate::source) fn open(path: &Path, file_kind: &str) -> Result<Archive, DataError> {
     let file = File::open(path).map_err(io_error(path))?;
     ZipArchive::new(BufReader::new(file)).map_err(|error| match error {
