@@ -178,11 +178,12 @@ impl Reader {
         };
         let problem = match code {
             Some(WRONG_ENCODING) => {
-                "the file's text is not in the expected encoding: specify the file's encoding, such as --encoding windows-1252".to_owned()
+                "the file's text is not in the expected encoding: specify the file's encoding, such as --encoding \
+                 windows-1252".to_owned()
             }
             _ => format!(
-                "the file begins like {format} but is truncated, corrupt or protected by a password{catalog} (pyreadstat: {stderr}): \
-                 copy or export it again"
+                "the file begins like {format} but is truncated, corrupt or protected by a password{catalog} \
+                 (pyreadstat: {stderr}): copy or export it again"
             ),
         };
         ConvertError::for_path(path, problem)

@@ -171,7 +171,8 @@ pub enum DataError {
         column: String,
     },
     /// A cell is derived from a date that cannot be parsed.
-    #[error("{}column {column:?} is derived from a date that cannot be read: {DATE_ADVICE}; if a date is missing, leave its cell empty", line_prefix(*.line))]
+    #[error("{}column {column:?} is derived from a date that cannot be read: {DATE_ADVICE}; if a date is missing, \
+        leave its cell empty", line_prefix(*.line))]
     Date {
         /// Line in the file, 1-based.
         line: u64,

@@ -96,8 +96,8 @@ fn hard_deadline_grows_with_the_number_of_upload_batches() {
     assert_eq!(names(&rounds[1]["survivors"]), ["a", "b", "c", "d", "e"]);
 }
 
-/// With one planned turn and two additional ones, at most three vectors are kept at a time. Nodes without a turn are
-/// not late.
+/// One node may upload at a time, and stalled uploads admit at most two more, so at most three uploads run
+/// concurrently. Nodes without a turn are not late.
 #[test]
 fn only_nodes_with_an_upload_turn_count_as_late() {
     let mut f = Federation::new();
@@ -174,7 +174,7 @@ fn late_agency_is_logged_and_suspended_for_the_next_round() {
 }
 
 #[test]
-fn stragglers_get_one_step_after_a_quorum_has_signed() {
+fn stragglers_get_one_step_timeout_after_a_quorum_has_signed() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);

@@ -210,7 +210,8 @@ pub(crate) fn compare_date(
         matches!(comparison, Comparison::LessOrEqual | Comparison::Equal | Comparison::Greater);
     let remark = (lacks_time && misses_rest_of_day).then(|| {
         Remark::Note(format!(
-            "{column_name} includes the time of day, and '{text}' means 00:00 on that day; for whole days compare {column_name}::DATE"
+            "{column_name} includes the time of day, and '{text}' means 00:00 on that day; for whole days compare \
+             {column_name}::DATE"
         ))
     });
     let format_unit = |unit_index: i64| part.format_value(unit_index as f64).unwrap_or_default();

@@ -56,7 +56,8 @@ pub(crate) fn compile_text_range(
             _ => refuse(
                 name.location,
                 format!(
-                    "{column_name} has too many values for a range: list the wanted values, as in {column_name} IN ('a', 'b')"
+                    "{column_name} has too many values for a range: list the wanted values, as in {column_name} IN \
+                     ('a', 'b')"
                 ),
             ),
         };

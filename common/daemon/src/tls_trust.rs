@@ -53,9 +53,9 @@ fn explain_certificate(fault: &CertificateError, ca_setting: &str) -> String {
     // Two faults are common: a CA certificate used as the server's certificate, and a host name that is missing from
     // `subjectAltName`. PostgreSQL's manual shows commands that create such certificates, and libpq accepts them.
     let remedy = format!(
-        "The certificate must name the host as subjectAltName and must not be a CA certificate: `openssl req -new -x509 -days 365 \
-         -nodes -out server.crt -keyout server.key -subj /CN=HOST -addext subjectAltName=DNS:HOST -addext \
-         basicConstraints=critical,CA:FALSE` makes one, and `{ca_setting} = \"server.crt\"` trusts it"
+        "The certificate must name the host as subjectAltName and must not be a CA certificate: `openssl req -new \
+         -x509 -days 365 -nodes -out server.crt -keyout server.key -subj /CN=HOST -addext subjectAltName=DNS:HOST \
+         -addext basicConstraints=critical,CA:FALSE` makes one, and `{ca_setting} = \"server.crt\"` trusts it"
     );
     match fault {
         CertificateError::Other(_) => format!(
@@ -65,8 +65,9 @@ fn explain_certificate(fault: &CertificateError, ca_setting: &str) -> String {
             format!("the server's certificate is not for this host: {fault}. {remedy}")
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
-            "the server's certificate is from an authority that is not trusted here ({fault:?}). Check that `{ca_setting}` names a \
-             file with that authority's certificate, and that the server sends its intermediate certificates"
+            "the server's certificate is from an authority that is not trusted here ({fault:?}). Check that \
+             `{ca_setting}` names a file with that authority's certificate, and that the server sends its \
+             intermediate certificates"
         ),
         CertificateError::Expired
         | CertificateError::ExpiredContext { .. }

@@ -139,7 +139,8 @@ fn draft_prediction(
     let tables = drafting.plan.tables(&options.tables, &names);
     tables.check().map_err(|problem| {
         drafting.table_error(&format!(
-            "there are too many rare classes or non-numeric values to exclude them automatically; clean the table first ({problem})"
+            "there are too many rare classes or non-numeric values to exclude them automatically; clean the table \
+             first ({problem})"
         ))
     })?;
     let (feature_count, excluded_count) = (draft.features.len(), draft.left_out.len());

@@ -101,8 +101,8 @@ fn choose_texts(
     else {
         let names = join_truncated(names.iter().map(|name| format!("{name:?}")), ", ");
         return Err(format!(
-            "use --target to name the column of texts, answers or conversations; the columns are {names}. Conversations are \
-             lists of messages in JSON lines, or JSON text in any other format"
+            "use --target to name the column of texts, answers or conversations; the columns are {names}. \
+             Conversations are lists of messages in JSON lines, or JSON text in any other format"
         ));
     };
     if let Some(prompt) = prompt {

@@ -49,7 +49,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "released models must be readable without the rest of the system",
     ),
     ("tributary-files", &[], "file handling is independent of file contents"),
-    ("tributary-commit", &[], "it runs inside the compiler and needs only git"),
+    ("tributary-commit", &[], "this procedural macro only reads the git commit at compile time"),
     ("tributary-proxy", &[], "every client must interpret the proxy variables alike"),
     (
         "tributary-hub-client",

@@ -79,8 +79,8 @@ impl Records {
             outliers.map(|(name, problem)| format!("{name}: {problem}")).collect();
         outliers.extend(found.structure.quotes.row_like_text.map(|line| {
             format!(
-                "line {line}: all lines of a quoted text look like rows. They count as one row; if they are separate rows, correct \
-                 the stray quotation marks around them"
+                "line {line}: all lines of a quoted text look like rows. They count as one row; if they are separate \
+                 rows, correct the stray quotation marks around them"
             )
         }));
         let ReadableRows { rows, unreadable, .. } = table;

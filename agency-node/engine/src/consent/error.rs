@@ -36,8 +36,8 @@ pub enum ApprovalError {
         expected: String,
     },
     /// The dataset card now hides columns that were visible at the time of approval and that the approved work reads.
-    #[error("the card of {dataset} was changed to hide {} after {steward} approved the {what} that reads that column: approve \
-     the {what} again, or unhide the column", .columns.join(", "))]
+    #[error("the card of {dataset} was changed to hide {} after {steward} approved the {what} that reads that column: \
+        approve the {what} again, or unhide the column", .columns.join(", "))]
     ColumnsHidden {
         /// The dataset.
         dataset: String,

@@ -45,12 +45,14 @@ pub enum PolicyError {
     BudgetWithoutLimits,
     /// This entry of `graphs` is not a hash.
     #[error(
-        "graphs: {0:?} is not the hash of a network: expected 64 lowercase hex digits, as `agency-node study show` prints them"
+        "graphs: {0:?} is not the hash of a network: expected 64 lowercase hex digits, as `agency-node study show` \
+         prints them"
     )]
     GraphHash(String),
     /// The transformers trainer is allowed, but `transformers_model_types` is empty.
     #[error(
-        "model_families has \"transformers\": list the model types that this trainer may load, such as transformers_model_types = [\"llama\"]"
+        "model_families has \"transformers\": list the model types that this trainer may load, such as \
+         transformers_model_types = [\"llama\"]"
     )]
     NoModelTypes,
     /// `approval.max_days` is 0.

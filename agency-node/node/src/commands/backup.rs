@@ -92,7 +92,8 @@ impl Backup {
                     );
                 }
                 println_hint!(
-                    "later spending is not in this backup: also keep the output of `agency-node budget export` off this machine"
+                    "later spending is not in this backup: also keep the output of `agency-node budget export` off \
+                     this machine"
                 );
                 Ok(())
             }

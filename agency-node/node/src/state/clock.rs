@@ -61,8 +61,8 @@ impl Clock {
             let format = |at: OffsetDateTime| at.format(&Rfc3339).unwrap_or_default();
             format!(
                 "the system's clock says {}, but this node has seen {}: approvals, permitted hours and the yearly \
-                 limit use the later time. If the system clock is wrong, correct it. If the later time is wrong, stop the daemon and run \
-                 `agency-node clock accept`",
+                 limit use the later time. If the system clock is wrong, correct it. If the later time is wrong, stop \
+                 the daemon and run `agency-node clock accept`",
                 format(system),
                 format(self.latest)
             )

@@ -22,8 +22,8 @@ const CUDA_LIBRARY: &str = "libtorch_cuda.so";
 /// A device file that exists whenever an NVIDIA driver is loaded.
 const NVIDIA_DEVICE_FILE: &str = "/dev/nvidiactl";
 
-const INSTALL_ADVICE: &str = "install PyTorch 2.13 in tributary-trainer's Python environment (`pip install \"tributary-federated[torch]\"`) or set \
- LIBTORCH to an unpacked libtorch 2.13";
+const INSTALL_ADVICE: &str = "install PyTorch 2.13 in tributary-trainer's Python environment (`pip install \
+    \"tributary-federated[torch]\"`) or set LIBTORCH to an unpacked libtorch 2.13";
 
 /// A folder with libtorch.
 #[derive(Debug, Clone, PartialEq, Eq)]

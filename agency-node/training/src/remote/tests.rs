@@ -18,7 +18,7 @@ struct ReferenceBackend(Assets);
 
 impl Backend for ReferenceBackend {
     fn start(&mut self, _: &Compute, _: &Assets) -> Result<(String, String), String> {
-        Ok(("a thread".into(), "nothing".into()))
+        Ok(("a thread".into(), "no sandbox".into()))
     }
 
     fn make_trainer(&mut self, network: &Network) -> Result<Box<dyn Trainer>, TrainerError> {

@@ -116,7 +116,8 @@ impl Ca {
                 Actor::local(&dir)?.log_event(&dir.store().await?, event).await?;
                 println!("authority {next} issues certificates from now on; both are trusted");
                 println!(
-                    "keep a copy of ca-next-key.pem with your secrets: from now on you need that file to restore a backup without keys"
+                    "keep a copy of ca-next-key.pem with your secrets: from now on you need that file to restore a \
+                     backup without keys"
                 );
                 println_hint!(
                     "members switch to the new authority automatically; see `aggregator ca status`"

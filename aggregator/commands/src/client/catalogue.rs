@@ -76,7 +76,8 @@ impl Client {
         });
         ensure!(
             matches_file,
-            "the aggregator stored a study that differs from this file. It may be faulty or dishonest, so tell the agencies"
+            "the aggregator stored a study that differs from this file. It may be faulty or dishonest, so tell the \
+             agencies"
         );
         Ok((hash, accepted.notes.into_iter().map(Text::into_string).collect()))
     }

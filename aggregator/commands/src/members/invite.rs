@@ -172,7 +172,8 @@ impl ShowRoster {
             println!("{:<20} {}", agency.as_str(), VerifyingKey(*key).fingerprint());
         }
         println!(
-            "Every node must show this fingerprint. Agencies must confirm it with each other: confirming it only with the central team is not enough."
+            "Every node must show this fingerprint. Agencies must confirm it with each other: confirming it only with \
+             the central team is not enough."
         );
         println!("{}", RosterFingerprint::new(&roster));
         Ok(())

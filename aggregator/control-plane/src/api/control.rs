@@ -234,7 +234,10 @@ impl Control for ControlService {
     ) -> Reply<v1::OpenPortalReply> {
         let caller = Caller::from_request(&request)?;
         let member = caller.member().ok_or_else(|| {
-            Status::failed_precondition("on the aggregator's own machine, create a portal sign-in link with `aggregator role link`")
+            Status::failed_precondition(
+                "on the aggregator's own machine, create a portal sign-in link with \
+                `aggregator role link`",
+            )
         })?;
         let (address, actor) = (self.portal.as_deref(), self.actor(&caller));
         let link =

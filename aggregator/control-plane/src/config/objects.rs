@@ -48,7 +48,8 @@ impl StoreConfig {
                 .any(|setting| setting.is_some());
         if has_role && self.objects_credentials_file.is_some() {
             return Err(
-                "store: set either objects_credentials_file or a role (objects_role_arn, objects_token_file, objects_sts_endpoint), not both".into(),
+                "store: set either objects_credentials_file or a role (objects_role_arn, objects_token_file, \
+                 objects_sts_endpoint), not both".into(),
             );
         }
         if self.objects_encryption == Some(ObjectEncryption::S3) && self.objects_kms_key.is_some() {

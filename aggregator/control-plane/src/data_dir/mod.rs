@@ -232,8 +232,8 @@ impl DataDir {
         let path = self.database();
         ensure!(
             path.exists(),
-            "{} is missing: agencies, jobs and logs are in it. Put the file back, or restore the newest backup with `aggregator \
-             backup restore`",
+            "{} is missing: agencies, jobs and logs are in it. Put the file back, or restore the newest backup with \
+             `aggregator backup restore`",
             path.display()
         );
         Ok(path)

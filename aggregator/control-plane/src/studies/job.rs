@@ -155,7 +155,8 @@ async fn uncovered_column_notes(
     let uncovered = study.uncovered_columns(spec, person_column);
     if !uncovered.is_empty() {
         return Ok(vec![format!(
-            "note: the job reads {}, which study {short_hash} does not name: the job waits for a data steward at each agency",
+            "note: the job reads {}, which study {short_hash} does not name: the job waits for a data steward at each \
+             agency",
             uncovered.join(", ")
         )]);
     }

@@ -219,7 +219,13 @@ impl StudyStatus {
             ("asked by", format!("{} on {}", self.submitter, study.asked.on)),
             ("purpose", study.purpose.clone()),
             ("research", format!("{}, {commercial}{ethics}", study.research)),
-            ("allows", format!("{operations}; at most epsilon {} in total from the dataset's budget at each agency", study.epsilon)),
+            (
+                "allows",
+                format!(
+                    "{operations}; at most epsilon {} in total from the dataset's budget at each agency",
+                    study.epsilon
+                ),
+            ),
             (
                 "columns",
                 if study.columns.is_empty() {

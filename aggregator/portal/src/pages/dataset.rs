@@ -99,7 +99,8 @@ async fn access(visitor: &Visitor, entry: &Entry) -> Result<Markup, ErrorPage> {
                 @if let Some((study, decision)) = best_study {
                     "Your " a href={ "/studies/" (study.hash) } { "study " (study.short_hash()) } ": " (decision.describe()) "."
                 } @else if text::needs_study(entry) {
-                    "You have no study yet. The dataset's terms require one: a data steward approves a study once, for many jobs."
+                    "You have no study yet. The dataset's terms require one: a data steward approves a study once, \
+                     for many jobs."
                 } @else {
                     "You have no study, and the dataset's terms do not require one. A study lets a data steward \
                      approve many jobs at once."

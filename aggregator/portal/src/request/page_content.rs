@@ -96,7 +96,8 @@ impl From<StoreError> for ErrorPage {
     fn from(error: StoreError) -> Self {
         let mut problem = Self::internal(&error);
         if error.failure_cause() == FailureCause::Unreachable {
-            let why = "The aggregator's database or object store is not responding. Jobs are stalled, and resume automatically once it responds.";
+            let why = "The aggregator's database or object store is not responding. Jobs are stalled, and resume \
+                automatically once it responds.";
             problem.0.main = html! { (problem.0.main) p { (why) } };
         }
         problem

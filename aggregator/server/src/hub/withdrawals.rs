@@ -1,5 +1,5 @@
-//! Stores dataset withdrawals, the signed notices by which an agency retires a dataset from use. Every hello frame
-//! lists all of the agency's withdrawals, and the hub stores the new ones on its next ticks.
+//! Stores dataset withdrawals, the signed notices by which an agency permanently ends all use of a dataset. Every hello
+//! frame lists all of the agency's withdrawals, and the hub stores the new ones on its next ticks.
 //!
 //! The agency's node ends the affected jobs; this module does not. Failed writes are retried.
 

@@ -70,7 +70,8 @@ pub(super) fn resolve_quantity(expression: &Expression, schema: &Schema) -> Resu
                 "log10" => &[Transformation::Log10],
                 "sqrt" => &[Transformation::Sqrt],
                 _ => {
-                    let known = "I, log, log1p, log2, log10 and sqrt, and C, factor, relevel and offset around a whole predictor";
+                    let known = "I, log, log1p, log2, log10 and sqrt, and C, factor, relevel and offset around a \
+                        whole predictor";
                     return Err(expression.error(format!(
                         "{function}() cannot be used here; the functions are {known}"
                     )));
@@ -242,7 +243,8 @@ fn numeric_levels(quantity: &Quantity, schema: &Schema) -> Result<Vec<String>> {
     };
     ensure!(
         !values.is_empty(),
-        "{label} cannot be a category, because its values are too many or not known; use it as a number, or list its levels: C({label}, levels=c(1, 2, 3))"
+        "{label} cannot be a category, because its values are too many or not known; use it as a number, or list its \
+         levels: C({label}, levels=c(1, 2, 3))"
     );
     Ok(values.iter().map(f64::to_string).collect())
 }

@@ -64,8 +64,8 @@ impl fmt::Display for DiskProblem {
             ),
             DiskCause::Denied => write!(
                 f,
-                "this user may not write into {folder}: run the command as the user who owns that folder, or change the folder's \
-                 owner"
+                "this user may not write into {folder}: run the command as the user who owns that folder, or change \
+                 the folder's owner"
             ),
         }
     }

@@ -299,8 +299,9 @@ fn large_tables_have_no_use_for_compact_encoding() {
         (noise(&derive(1 << 20)), [10, 20, 50].map(|millions| derive(millions * 1_000_000)));
     assert_eq!(large.each_ref().map(|r| r.lane_bits), [29, 30, 32]);
     let [ten, twenty, fifty] = large.each_ref().map(|r| (100.0 * (noise(r) / plain - 1.0)).round());
-    let sentence =
-        format!("{ten} % more noise at 10 million, {twenty} % at 20 million and {fifty} % at 50 million");
+    let sentence = format!(
+        "{ten} % more noise at 10 million, {twenty} % at 20 million and {fifty} % at 50 million"
+    );
     let guide = include_str!("../../../../docs/researchers/jobs.md");
     assert!(guide.contains(&sentence), "{sentence}");
 }

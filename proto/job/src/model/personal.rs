@@ -133,7 +133,8 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     }
     let problem = format!("may have at most {MAX_ENTRIES} entries; `*` stands for any characters");
     require(entries.len() <= MAX_ENTRIES, FIELD, problem)?;
-    let problem = "personalised layers require local training: add [training.local], in mode \"none\" or \"silo\", or remove training.personal";
+    let problem = "personalised layers require local training: add [training.local], in mode \"none\" or \"silo\", or \
+        remove training.personal";
     require(local.is_some(), FIELD, problem)?;
     let problem = "needs a mean over agencies for the whole model, which personalised layers do not have: remove \
      either scaffold or training.personal";

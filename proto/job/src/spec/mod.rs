@@ -191,7 +191,8 @@ impl JobSpec {
 
     fn validate_evaluation(&self) -> Result<(), SpecError> {
         let Some(evaluation) = &self.evaluation else { return Ok(()) };
-        let problem = "counts correct and incorrect predictions, which are undefined for censored records: remove [evaluation]";
+        let problem = "counts correct and incorrect predictions, which are undefined for censored records: remove \
+            [evaluation]";
         require(self.data.label.duration.is_none(), "evaluation", problem)?;
         evaluation
             .validate(EvaluationKind::from_data(&self.data))

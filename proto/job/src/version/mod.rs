@@ -151,7 +151,8 @@ impl Version {
         if let Some((_, feature)) = newest_feature(spec) {
             feature.outdated_message
         } else if is_one_versus_rest(spec) {
-            "the installed version cannot read a label without `negative`; set data.label.negative to continue without an update"
+            "the installed version cannot read a label without `negative`; set data.label.negative to continue \
+             without an update"
         } else {
             "the installed version would protect less than this job promises"
         }

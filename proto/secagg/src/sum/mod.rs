@@ -169,7 +169,7 @@ impl SpareBuffer {
 
 impl fmt::Debug for SpareBuffer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Spare")
+        f.write_str("SpareBuffer")
     }
 }
 

@@ -34,8 +34,8 @@ pub(crate) fn read_event_times(
         return Ok(times);
     }
     Err(SimulationError::Data(format!(
-        "{}: column {duration:?} has no number above 0 in any row where {column:?} is {positive:?}: {duration:?} must hold the \
-         time until the event",
+        "{}: column {duration:?} has no number above 0 in any row where {column:?} is {positive:?}: {duration:?} must \
+         hold the time until the event",
         file.path().display()
     )))
 }

@@ -90,7 +90,8 @@ impl Canaries {
         match rows {
             Some(1..=MAX_PLANTED_ROWS) if !self.repeats.contains(&0) => Ok(()),
             _ => Err(format!(
-                "canaries: count and each entry of repeats must be at least 1, and count * sum(repeats) at most {MAX_PLANTED_ROWS}"
+                "canaries: count and each entry of repeats must be at least 1, and count * sum(repeats) at most \
+                 {MAX_PLANTED_ROWS}"
             )),
         }
     }

@@ -125,8 +125,8 @@ impl Defence {
             return match (mode, local) {
                 (PrivacyMode::None, Some(_)) => Ok(()),
                 (PrivacyMode::None, None) => Err(
-                    "defence: \"bounded-norm\" is for a job with [training.local]: without that section, clip_norm bounds one \
-                     record's gradient, not an agency's update"
+                    "defence: \"bounded-norm\" is for a job with [training.local]: without that section, clip_norm \
+                     bounds one record's gradient, not an agency's update"
                         .into(),
                 ),
                 _ => Err(

@@ -74,7 +74,8 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     let check = format.check();
     check.map_err(|problem| SimulationError::Settings(problem.replacen("tables.", "--", 1)))?;
     if id.is_some() && is_npy_path(out) {
-        let problem = "--id: an array cannot hold identifiers: write CSV, or omit --id (the array's rows are in the table's order)";
+        let problem = "--id: an array cannot hold identifiers: write CSV, or omit --id (the array's rows are in the \
+            table's order)";
         return Err(SimulationError::Settings(problem.to_owned()));
     }
     let path = if path.is_dir() { path.join(MODEL) } else { path.clone() };

@@ -44,9 +44,10 @@ pub fn section(s: &Summary) -> Markup {
             p { (describe_importance(effects)) }
             p.note {
                 "The " (loss) " on " (format_thousands(effects.rows)) " rows of the test table is "
-                (format_significant(effects.loss)) ". A column's permutation importance is the rise in this loss when the column's values are shuffled among these rows. Correlated columns share their \
-                 importance. Importance describes the model, not causation. It needs a central test table, as in a \
-                 simulation; a real federation has none, and would not show these figures."
+                (format_significant(effects.loss)) ". A column's permutation importance is the rise in this loss when \
+                    the column's values are shuffled among these rows. Correlated columns share their importance. \
+                    Importance describes the model, not causation. It needs a central test table, as in a simulation; \
+                    a real federation has none, and would not show these figures."
             }
             (PreEscaped(bars.html("importance")))
             @if all.len() > MAX_BARS {

@@ -33,13 +33,15 @@ pub fn spent(s: &Summary) -> Markup {
             p.note {
                 "Every agency charges its budget ledger before it sends a vector. The curve is the epsilon per "
                 (privacy_unit(s))
-                " after each round, according to the job log; the dashed line is the largest epsilon that the approved plan allows."
+                " after each round, according to the job log; the dashed line is the largest epsilon that the \
+                 approved plan allows."
             }
             (PreEscaped(rounds::spent_chart(&s.epsilon_by_round, plan).html("privacy")))
             p {
                 (format!(
                     "The job log shows {} attempts, which cost epsilon {logged:.2}. The privacy statement reports the \
-                     epsilon of {plan:.2} that the agencies reserved, because only the aggregator vouches for the job log.",
+                     epsilon of {plan:.2} that the agencies reserved, because only the aggregator vouches for the job \
+                     log.",
                     s.attempts
                 ))
             }
@@ -119,7 +121,8 @@ pub fn guarantees(s: &Summary) -> Markup {
                 }
                 li { "The aggregator only ever sees sums over at least " (s.min_survivors) " agencies." }
                 @if s.rounds > s.training_rounds {
-                    li { "The job's rounds other than training rounds also used noisy sums, and are included in its epsilon." }
+                    li { "The job's rounds other than training rounds also used noisy sums, and are included in its \
+                        epsilon." }
                 }
             }
             h3 { "What is not covered" }
@@ -139,8 +142,8 @@ pub fn guarantees(s: &Summary) -> Markup {
                 }
             }
             p.note {
-                "The full statement with every parameter, assumption and component of delta is privacy-statement.json; epsilon is a \
-                 proven bound, not an estimate."
+                "The full statement with every parameter, assumption and component of delta is \
+                 privacy-statement.json; epsilon is a proven bound, not an estimate."
             }
         }
     }

@@ -117,12 +117,12 @@ fn explain_metric(summary: &Summary) -> &'static str {
              1 is perfect, and below 0 always predicting that constant rate is better."
         }
         None if summary.amounts.is_some() => {
-            "R\u{b2} is the share of the label's variance that the model explains: 1 is perfect, and below 0 predicting the mean is \
-             better."
+            "R\u{b2} is the share of the label's variance that the model explains: 1 is perfect, and below 0 \
+             predicting the mean is better."
         }
         None if summary.less_is_better() => {
-            "The error is the mean squared error of the predicted features, scaled like the model's inputs (for example, standardised). Lower \
-             is better."
+            "The error is the mean squared error of the predicted features, scaled like the model's inputs (for \
+             example, standardised). Lower is better."
         }
         Some(_) if summary.times_to_event => {
             "Concordance (Harrell's c) is the chance that of two records the model gives the higher \

@@ -35,7 +35,8 @@ pub(super) fn gaussian(noise_multiplier: f64) -> RdpCurve {
 
 /// Returns the terms of an account that predates Gaussian accounting.
 pub(super) fn renyi_limit(epsilon: f64) -> BudgetLimit {
-    // A thousandth of delta is reserved for masking, sampling and cryptography; the rest is available for the noise.
+    // A thousandth of delta is reserved for failures of masking, the noise sampler and cryptography; the rest is
+    // available for the noise.
     let order = best_order(epsilon, 1e-6 * 0.999).unwrap();
     let rdp = epsilon - conversion_cost(order, 1e-6 * 0.999);
     BudgetLimit { gaussian: None, order, rdp, ..BudgetLimit::new(epsilon, 1e-6).unwrap() }

@@ -68,8 +68,8 @@ pub(super) fn describe_gate(spec: &JobSpec) -> Option<String> {
     let lines: Vec<String> = gate.iter().map(line).collect();
     Some(printable(&format!(
         "the model leaves the aggregator only if it passes the fairness gate, or if an operator waives the gate: {} \
-         (a record is predicted positive at a probability of at least {threshold}). The job's author chose these limits, which \
-         may be stricter than any model can meet",
+         (a record is predicted positive at a probability of at least {threshold}). The job's author chose these \
+         limits, which may be stricter than any model can meet",
         lines.join("; ")
     )))
 }

@@ -270,7 +270,8 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
         };
         let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
         fallback_verdict = fallback_verdict.or(Some(Verdict::Pending(format!(
-            "{awaited_stewards}; with this job, dataset {} would spend more than epsilon {max_epsilon} a year, the limit for automatic approval",
+            "{awaited_stewards}; with this job, dataset {} would spend more than epsilon {max_epsilon} a year, the \
+             limit for automatic approval",
             case.spec.dataset
         ))));
     }

@@ -479,9 +479,10 @@ impl ActiveJob {
             let code = match e {
                 BudgetError::AlreadyCharged { .. } if is_exact => {
                     let text = format!(
-                        "{e}. Without noise a round is repeated only with the same vector: otherwise the two sums would \
-                         reveal the change. If {dataset}, this software or the training device changed after the first upload, the \
-                         round cannot be repeated here any more, and the job has to be submitted again"
+                        "{e}. Without noise a round is repeated only with the same vector: otherwise the two sums \
+                         would reveal the change. If {dataset}, this software or the training device changed after \
+                         the first upload, the round cannot be repeated here any more, and the job has to be \
+                         submitted again"
                     );
                     return AttemptFailure(ReportCode::AttemptSpent, text);
                 }

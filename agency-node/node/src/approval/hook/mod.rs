@@ -176,8 +176,8 @@ impl HookWorker {
             }
             None => tracing::error!(
                 job = %name,
-                "on_request: {program}: {why}. This request's notification is not tried again until the node is restarted: make sure that a \
-                 steward checks `agency-node study list`"
+                "on_request: {program}: {why}. This request's notification is not tried again until the node is \
+                 restarted: make sure that a steward checks `agency-node study list`"
             ),
         }
     }

@@ -25,7 +25,7 @@ pub enum Budget {
     /// Permanently lower the limit of a dataset's budget. A running daemon pauses briefly.
     ///
     /// A lower limit is a stronger guarantee for all past and future releases. It also allows further jobs if jobs have
-    /// used up the part of delta that is reserved for masking, sampling and cryptography.
+    /// used up the part of delta that is reserved for failures of masking, the noise sampler and cryptography.
     Tighten {
         #[command(flatten)]
         dir: DataDirArg,

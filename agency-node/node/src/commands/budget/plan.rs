@@ -222,15 +222,17 @@ impl fmt::Display for Forecast {
         if self.delta_share > 0.1 {
             write!(
                 f,
-                "\n  {:.0} % of the delta that is reserved for masking, sampling and cryptography is used up; a \
-                 lower epsilon limit allows more jobs (`budget tighten`).",
+                "\n  {:.0} % of the delta that is reserved for failures of masking, the noise sampler and \
+                 cryptography is used up; a lower epsilon limit makes each job use less of this delta (`budget \
+                 tighten`).",
                 self.delta_share * 100.0
             )?;
         }
         if let Some(job_unit) = self.job_unit.filter(|job_unit| !job_unit.covers(self.unit)) {
             write!(
                 f,
-                "\n  The budget's privacy unit is the {}, but the job's is the {job_unit}: no amount of noise makes the job fit.",
+                "\n  The budget's privacy unit is the {}, but the job's is the {job_unit}: no amount of noise makes \
+                 the job fit.",
                 self.unit
             )?;
         } else if !self.fits {

@@ -152,8 +152,8 @@ fn encoding_warning(findings: &Findings) -> Option<String> {
         )
     } else {
         format!(
-            "{rows} rows, the first at line {line}, hold text that is not UTF-8: a job that reads that text skips those rows. \
-             {remedy}"
+            "{rows} rows, the first at line {line}, hold text that is not UTF-8: a job that reads that text skips \
+             those rows. {remedy}"
         )
     })
 }

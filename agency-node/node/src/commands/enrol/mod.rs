@@ -166,9 +166,9 @@ impl Enrol {
         pending::remove(&dir)?;
         println!("enrolled as {}", config.agency);
         println_hint!(
-            "a new directory has an empty budget ledger. If {} took part from another directory, add its earlier spending before a \
-             job runs: `agency-node budget absorb BOOK.jsonl --key KEY`, with the old ledger's export and its \
-             public signing key",
+            "a new directory has an empty budget ledger. If {} took part from another directory, add its earlier \
+             spending before a job runs: `agency-node budget absorb BOOK.jsonl --key KEY`, with the old ledger's \
+             export and its public signing key",
             config.agency
         );
         Ok(())

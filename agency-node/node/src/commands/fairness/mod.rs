@@ -124,7 +124,9 @@ fn attribution(job: &Job, state: &ModelState) -> anyhow::Result<Attribution> {
     }
     match job.fairness(state).map(|fairness_report| fairness_report.verdict) {
         Some(Verdict::Pass) => {
-            bail!("the model of job {name} has passed its fairness gate: there is no gap to explain")
+            bail!(
+                "the model of job {name} has passed its fairness gate: there is no gap to explain"
+            )
         }
         Some(_) if plan.is_ended_by_fairness_verdict(state) => {
             bail!(

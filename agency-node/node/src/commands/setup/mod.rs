@@ -166,8 +166,9 @@ impl Steps {
         let enrolment = Enrol::new(path, aggregator, self.answers.proxy.clone());
         enrolment.enrol(&token, None).await.map_err(|error| match error.downcast_ref() {
             Some(EnrolError::Token(_) | EnrolError::Refused { .. }) => anyhow::anyhow!(
-                "the invitation cannot be used: {error}. The central team writes a new one with `{reinvite_command}`; then run \
-                 the set-up with the new invitation. If anyone outside your agency used the old one, tell the central team at once"
+                "the invitation cannot be used: {error}. The central team writes a new one with `{reinvite_command}`; \
+                 then run the set-up with the new invitation. If anyone outside your agency used the old one, tell \
+                 the central team at once"
             ),
             _ => error,
         })?;
@@ -361,7 +362,8 @@ impl Steps {
             }
             print!("\nThe roster:\n{}", roster.to_text(&context.consent.peers));
             let Some(terminal) = self.terminal else { return Ok(()) };
-            let question = "The fingerprint that all agencies have confirmed (Enter reloads the roster, `later` skips this step)";
+            let question = "The fingerprint that all agencies have confirmed (Enter reloads the roster, `later` skips \
+                this step)";
             let answer = terminal.line(question, "")?;
             if answer == "later" {
                 return Ok(());

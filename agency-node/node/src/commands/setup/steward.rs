@@ -84,7 +84,8 @@ fn create_or_load_key(
         folder.canonicalize().with_context(|| format!("the folder of {}", path.display()))?;
     ensure!(
         !folder.starts_with(dir.path().canonicalize()?),
-        "{} is in the node's directory, where the daemon could use the steward's key to approve jobs: choose another place",
+        "{} is in the node's directory, where the daemon could use the steward's key to approve jobs: choose another \
+         place",
         path.display()
     );
     if path.exists() {

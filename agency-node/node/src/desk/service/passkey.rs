@@ -102,7 +102,8 @@ pub async fn store_new_passkey(
         p.lead { "The passkey approves nothing until the node's operator has registered it. Its fingerprint is shown only now:" }
         p { strong { code.hash id="fingerprint" { (fingerprint) } } }
         p {
-            "Give the fingerprint to the operator in person or by telephone, not by mail or chat that uses the same sign-in as this site. "
+            "Give the fingerprint to the operator in person or by telephone, not by mail or chat that uses the same \
+             sign-in as this site. "
             "The operator then runs:"
         }
         p { code.hash { "tributary node steward add " (name) " --passkey " (fingerprint) } }

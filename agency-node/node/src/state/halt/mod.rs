@@ -51,9 +51,9 @@ impl Halt {
             format!("entry {} of this one differs", reported.saturating_sub(1))
         };
         let why = format!(
-            "the aggregator has seen a budget ledger of this agency with {reported} entries, and {difference}: an older \
-             state was restored, or a copy of it has run elsewhere. {ADVICE}. If no restore or copy explains this, ask the \
-             central team what happened at the aggregator"
+            "the aggregator has seen a budget ledger of this agency with {reported} entries, and {difference}: an \
+             older state was restored, or a copy of it has run elsewhere. {ADVICE}. If no restore or copy explains \
+             this, ask the central team what happened at the aggregator"
         );
         Self { why: Some(why), entries: Some(reported), mark: Some(aggregator_mark.mark) }
     }

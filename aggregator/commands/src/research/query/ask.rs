@@ -67,7 +67,8 @@ pub(super) async fn run_query(
             }
             ensure!(
                 is_reused_job,
-                "{id} differs from the query that was submitted. The aggregator may be faulty or dishonest, so tell the agencies"
+                "{id} differs from the query that was submitted. The aggregator may be faulty or dishonest, so tell \
+                 the agencies"
             );
             continue;
         };

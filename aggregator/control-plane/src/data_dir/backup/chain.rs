@@ -103,7 +103,8 @@ impl BackupFile {
         match found {
             Some(found) => Ok(Some(found)),
             None => bail!(
-                "{} is an incremental backup, and its base {} is missing or damaged: put an intact copy of the base into the same folder as the incremental backup",
+                "{} is an incremental backup, and its base {} is missing or damaged: put an intact copy of the base \
+                 into the same folder as the incremental backup",
                 self.path.display(),
                 name.display()
             ),

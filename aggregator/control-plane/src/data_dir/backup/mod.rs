@@ -102,8 +102,9 @@ pub async fn create(
         }
         Some((base, _)) => {
             let base = base.path().display();
-            why_full =
-                Some(format!("{base} predates an upgrade, or the current state does not descend from that backup"));
+            why_full = Some(format!(
+                "{base} predates an upgrade, or the current state does not descend from that backup"
+            ));
             None
         }
         None => None,

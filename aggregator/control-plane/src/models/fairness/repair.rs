@@ -42,8 +42,8 @@ pub fn write_repair_job(id: &str, file: &str, results: &Fairness) -> anyhow::Res
     let is_already_repaired = spec.repair.as_ref().is_some_and(|repair| repair.by == *group_column);
     ensure!(
         !is_already_repaired,
-        "job {id} already left records out by {group_column}, and another repair would leave out the same records: the remaining gap has \
-         other causes"
+        "job {id} already left records out by {group_column}, and another repair would leave out the same records: \
+         the remaining gap has other causes"
     );
     let repair = keep_rates(figures)?;
     let share = 100.0 * repair.share;

@@ -191,7 +191,8 @@ impl<'a> Fitting<'a> {
             ));
         }
         if self.request.learning_curve && !self.draws_learning_curve() {
-            notes.push("note: the job has no learning curve, because it predicts a time to an event, or its study or an agency's policy allows no evaluation".to_owned());
+            notes.push("note: the job has no learning curve, because it predicts a time to an event, or its study or \
+                an agency's policy allows no evaluation".to_owned());
         }
         if self.thresholds.is_some() {
             notes.push(

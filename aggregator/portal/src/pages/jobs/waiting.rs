@@ -43,7 +43,8 @@ fn in_queue(job: &JobStatus) -> String {
             job.dataset
         ),
         Some(WaitReason::AgenciesOutdated { agencies }) => format!(
-            "The job waits for a software update at {}, because the job uses features that the installed node version lacks.",
+            "The job waits for a software update at {}, because the job uses features that the installed node version \
+             lacks.",
             names(agencies)
         ),
         Some(WaitReason::ProjectNotJoined { agencies }) => {

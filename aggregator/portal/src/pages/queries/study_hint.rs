@@ -42,7 +42,8 @@ pub fn before_submission(
             }
         }
     } else if let Some(study) = approved.first() {
-        html! { p { "Your study " (link(study)) " does not cover this query: either the study allows no queries, or it does not list all columns that the query reads." } }
+        html! { p { "Your study " (link(study)) " does not cover this query: either the study allows no queries, or \
+        it does not list all columns that the query reads." } }
     } else if let Some(study) = pending.first() {
         html! { p { "No agency has approved your study " (link(study)) " yet. Until then data stewards may have to review this query separately." } }
     } else if !requiring_study.is_empty() && visitor.may_open("/studies/new") {

@@ -255,7 +255,8 @@ impl Form<'_> {
                 "What the model is for, in one sentence that data stewards read. Optional.",
                 |field| field.limited_text_input(MAX_DESCRIPTION_CHARS)
             ))
-            (checkboxes("curve", "Learning curve", "An eighth of the records is held out for evaluation. The evaluation costs no extra epsilon.", &curve))
+            (checkboxes("curve", "Learning curve", "An eighth of the records is held out for evaluation. The \
+                evaluation costs no extra epsilon.", &curve))
         }
     }
 

@@ -17,7 +17,8 @@ pub(super) struct Formula {
 impl Formula {
     pub(super) fn parse(text: &str) -> Result<Self> {
         let formula = parse_parts(text).map_err(|problem| {
-            anyhow!("cannot read the formula {text:?}: {problem}. Write \"Surv(time, event) ~ group\", or \"Surv(time, event) ~ 1\" for one curve")
+            anyhow!("cannot read the formula {text:?}: {problem}. Write \"Surv(time, event) ~ group\", or \
+                \"Surv(time, event) ~ 1\" for one curve")
         })?;
         ensure!(
             formula.time != formula.event,

@@ -86,7 +86,8 @@ impl GridArgs {
         let ratio = round_float_error(end / width);
         ensure!(
             ratio <= limit as f64,
-            "there would be too many intervals up to {time} = {end}: the limit is {limit}; choose wider intervals, or an earlier --until"
+            "there would be too many intervals up to {time} = {end}: the limit is {limit}; choose wider intervals, or \
+             an earlier --until"
         );
         let count = ratio.ceil() as u32;
         if self.until.is_none() || ratio.fract() == 0.0 {

@@ -237,7 +237,8 @@ fn notes(summary: &Summary, context: &Context, statistics: &Table1Statistics) ->
         notes.push("Percentages are of the records that have a value.".to_owned());
     }
     if pair_count(statistics) > 0 {
-        notes.push("SMD: standardised mean difference, the group listed later minus the group listed earlier. For a characteristic with two levels, the SMD compares the second level; with more levels, it has no sign.".to_owned());
+        notes.push("SMD: standardised mean difference, the group listed later minus the group listed earlier. For a \
+            characteristic with two levels, the SMD compares the second level; with more levels, it has no sign.".to_owned());
     }
     if !context.is_exact {
         notes.push("Statistics include privacy noise, so counts need not add up. The Noise column gives the largest 95 % noise \

@@ -65,8 +65,10 @@ impl Server {
                 }
                 "user" => server.user = value.into_owned(),
                 "sslmode" if value == "verify-full" => server.always_verified = true,
-                "sslmode" => return Err("sslmode must be verify-full, or left out: verified TLS is required for every server that is not on this machine".into()),
-                "sslrootcert" | "sslcert" | "sslkey" => return Err("TLS files are not allowed in the address: set `ca`, `client_cert` and `client_key` under [store] instead".into()),
+                "sslmode" => return Err("sslmode must be verify-full, or left out: verified TLS is required for every \
+                    server that is not on this machine".into()),
+                "sslrootcert" | "sslcert" | "sslkey" => return Err("TLS files are not allowed in the address: set \
+                    `ca`, `client_cert` and `client_key` under [store] instead".into()),
                 "target_session_attrs" if value == "read-write" || value == "primary" => {}
                 "target_session_attrs" => return Err("target_session_attrs must be read-write, or left out: the aggregator always needs the primary".into()),
                 _ => return Err(format!("{ADDRESS_FORMAT}; user, sslmode and target_session_attrs are the only other parameters")),

@@ -187,7 +187,8 @@ impl Store {
             return tx.commit().await;
         }
         let problem = format!(
-            "object {} is being deleted; it can be written again once the deletion is confirmed, or in an hour at the latest",
+            "object {} is being deleted; it can be written again once the deletion is confirmed, or in an hour at the \
+             latest",
             hex::encode(name)
         );
         Err(StoreError::Objects {

@@ -96,7 +96,8 @@ impl Family for Transformers {
         {
             let has_trainable_parameters =
                 self.trains_head_alone() || !self.adapted_layers().is_empty();
-            let problem = "no linear layer of this base model matches the job's `targets` and `layers`, which leaves nothing to train";
+            let problem = "no linear layer of this base model matches the job's `targets` and `layers`, which leaves \
+                nothing to train";
             errors.require(has_trainable_parameters, "model.lora", problem);
         }
         errors.into_result()

@@ -18,7 +18,8 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
         if trees.method == Method::Greedy { 1 } else { Shape::new(trees, 1).candidate_count() };
     let leaves = (trees_in_sum as u64) << trees.depth.min(MAX_DEPTH);
     let is_valid = leaves.saturating_mul(spec.data.output_width().max(1) as u64) <= MAX_LEAVES;
-    let too_many = "each round would have too many leaves for this many classes: use fewer trees per round, a smaller depth, or family \"mlp\"";
+    let too_many = "each round would have too many leaves for this many classes: use fewer trees per round, a smaller \
+        depth, or family \"mlp\"";
     errors.require(is_valid, "model.candidates", too_many);
     let trees_added = u64::from(training.rounds) * u64::from(trees.trees_per_round);
     if trees_added > trees.trees.into() {
@@ -59,10 +60,12 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
         }
     }
     let is_valid = !is_private || trees.sum_kind() == SumKind::Histograms || adds_all_candidates;
-    let candidates_problem = "private modes add every candidate tree to the model, because each one increases the noise: omit this setting, or use mode \"none\"";
+    let candidates_problem = "private modes add every candidate tree to the model, because each one increases the \
+        noise: omit this setting, or use mode \"none\"";
     errors.require(is_valid, "model.candidates", candidates_problem);
     let is_plain_sgd = training.optimiser == OptimiserKind::Sgd && training.momentum == 0.0;
-    let unsupported_problem = "has no meaning with trees, whose leaf values are computed directly from each round's sum: omit this setting";
+    let unsupported_problem = "has no meaning with trees, whose leaf values are computed directly from each round's \
+        sum: omit this setting";
     for (field, is_unset) in [
         ("training.optimiser", is_plain_sgd),
         ("training.server", training.server.is_none()),

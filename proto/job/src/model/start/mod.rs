@@ -133,7 +133,8 @@ pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), Star
         && previous.method != current.method
     {
         return Err(StartError(format!(
-            "the trees of job {} were grown by another method: set model.method = {}, or submit this job without --from-job",
+            "the trees of job {} were grown by another method: set model.method = {}, or submit this job without \
+             --from-job",
             old.name,
             serde_json::json!(previous.method)
         )));

@@ -72,7 +72,8 @@ pub enum BoundsFrom {
 
 impl BoundsFrom {
     /// The instruction for removing the warning about bounds that were read from a table.
-    pub const REMEDY: &str = "To remove this warning, choose those settings from public knowledge and delete data.bounds_from from the job.";
+    pub const REMEDY: &str = "To remove this warning, choose those settings from public knowledge and delete \
+        data.bounds_from from the job.";
 
     /// Returns the warning about information that epsilon does not cover, if any.
     #[must_use]

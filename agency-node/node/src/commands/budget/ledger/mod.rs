@@ -23,8 +23,10 @@ use crate::state::storage::{Durable as _, Storage};
 
 /// Why jobs end when the ledger is repaired: the cause that is stored with each job, and the explanation that is
 /// printed.
-const ROLLBACK_END_REASONS: (&str, &str) =
-    ("an older state was put back", "its keys belong to the lost state");
+const ROLLBACK_END_REASONS: (&str, &str) = (
+    "an older state was put back",
+    "its keys belong to the node state that was lost in the rollback",
+);
 
 /// Prints each dataset's spent, reserved and remaining budget, and the ledger's head.
 pub(crate) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
@@ -95,8 +97,8 @@ pub(crate) fn account_notes(ledger: &BudgetLedger, name: &str) -> Vec<String> {
     // Mention the reserved delta only once more than a tenth of it is used.
     if status.delta_share > 0.1 {
         lines.push(format!(
-            "{name}: {:.0} % of the delta that is reserved for masking, sampling and cryptography is used up; a \
-             lower epsilon limit allows more jobs (`budget tighten`)",
+            "{name}: {:.0} % of the delta that is reserved for failures of masking, the noise sampler and \
+             cryptography is used up; a lower epsilon limit makes each job use less of this delta (`budget tighten`)",
             status.delta_share * 100.0
         ));
     }
@@ -130,7 +132,8 @@ pub(crate) async fn absorb(dir: &DataDir, file: &Path, key: Option<&str>) -> any
     let key = key.map(VerifyingKey::from_hex).transpose()?;
     check_lines(&lines, &key.unwrap_or_else(|| identity.verifying_key())).with_context(|| {
         format!(
-            "{} is not a budget ledger signed by the expected key (by default, this node's); give the ledger's signing key with --key",
+            "{} is not a budget ledger signed by the expected key (by default, this node's); give the ledger's \
+             signing key with --key",
             file.display()
         )
     })?;
@@ -233,7 +236,8 @@ pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
     );
     if let Some(newest) = storage.ledger_head().read()?.filter(|head| !contains(&entries, head)) {
         bail!(
-            "{} ends at entry {}, and the budget ledger once had {} entries: a newer export is needed; nothing was changed",
+            "{} ends at entry {}, and the budget ledger once had {} entries: a newer export is needed; nothing was \
+             changed",
             path.display(),
             entries.len(),
             newest.length
@@ -281,7 +285,8 @@ pub(crate) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
         storage.ledger_head().read()?.filter(|lost_head| lost_head.length > local_head.length);
     let Some(lost_head) = lost_head.or(is_halted(&storage).await?.then_some(local_head)) else {
         bail!(
-            "the budget ledger is not behind its head file, and the aggregator has seen no other ledger of this agency: there is nothing to write off"
+            "the budget ledger is not behind its head file, and the aggregator has seen no other ledger of this \
+             agency: there is nothing to write off"
         );
     };
     let entry = ledger.write_off(&lost_head, &timestamp(), &dir.identity()?)?;
@@ -289,8 +294,8 @@ pub(crate) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
     end_jobs(dir, &storage, Some(&mut ledger), ROLLBACK_END_REASONS).await?;
     halt::resolve(&storage, None).await?;
     println!(
-        "entries up to {} are written off; every budget in this ledger counts as spent. New records can be \
-         registered under new names",
+        "entries up to {} are written off; every budget in this ledger counts as spent. Data about other people can be \
+         registered as new datasets",
         head_text(&lost_head)
     );
     Ok(())

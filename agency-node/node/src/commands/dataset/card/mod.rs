@@ -231,8 +231,9 @@ pub(crate) async fn study_exposure_warning(
         studies.map(|(hash, _)| hash.get(..12).unwrap_or(hash.as_str())).collect();
     Ok((!newly_shown.is_empty() && !studies.is_empty()).then(|| {
         format!(
-            "jobs of approved studies may read these columns from now on, without further approval: {}. The \
-             following studies are affected, because they list no columns: {}. To revoke an approval, run `agency-node study revoke`",
+            "jobs of approved studies may read these columns from now on, without further approval: {}. The following \
+             studies are affected, because they list no columns: {}. To revoke an approval, run `agency-node study \
+             revoke`",
             newly_shown.join(", "),
             studies.join(", ")
         )
@@ -288,8 +289,8 @@ fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<
             if card_bound == extreme {
                 warnings.push(format!(
                     "columns.{name}.number: {bound} = {card_bound} equals the smallest or largest value in your \
-                     records. If the bound was taken from the records, the card reveals that value: publish a bound that is public \
-                     knowledge instead"
+                     records. If the bound was taken from the records, the card reveals that value: publish a bound \
+                     that is public knowledge instead"
                 ));
             }
         }
@@ -368,7 +369,8 @@ pub(super) fn exposure_warnings(
         });
         (!inputs.is_empty()).then(|| {
             format!(
-                "columns.{name}: your mapping derives it from {}, which the card hides, but jobs may read the derived column {name}",
+                "columns.{name}: your mapping derives it from {}, which the card hides, but jobs may read the derived \
+                 column {name}",
                 inputs.join(", ")
             )
         })

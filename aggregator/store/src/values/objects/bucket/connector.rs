@@ -35,7 +35,8 @@ impl Connector {
     /// Creates a connector. `authorities` is a PEM file of certificate authorities to trust in addition to the
     /// system's.
     pub(super) fn new(endpoint: &str, authorities: Option<&Path>) -> Result<Self, String> {
-        const FORMAT_ERROR: &str = "the endpoint must be an address like https://HOST:PORT; http:// is allowed only for a loopback host";
+        const FORMAT_ERROR: &str = "the endpoint must be an address like https://HOST:PORT; http:// is allowed only \
+            for a loopback host";
         let endpoint = Url::parse(endpoint).map_err(|_| FORMAT_ERROR)?;
         let is_loopback = endpoint.host_str().is_some_and(is_loopback_host);
         let is_origin_only =

@@ -7,8 +7,8 @@ use object_store::Error;
 use crate::failure_cause::FailureCause;
 use crate::values::objects::Failure;
 
-const ACCESS_ADVICE: &str = "Check that the bucket exists, and that the access key may read, write, list and delete objects. If the bucket's policy demands \
- encryption, set `objects_encryption` or `objects_kms_key` under [store]";
+const ACCESS_ADVICE: &str = "Check that the bucket exists, and that the access key may read, write, list and delete \
+    objects. If the bucket's policy demands encryption, set `objects_encryption` or `objects_kms_key` under [store]";
 
 /// A failure whose text includes the remedy.
 #[derive(Debug, thiserror::Error)]

@@ -195,7 +195,8 @@ impl<'a> Scope<'a> {
             Step::Combine(Combine { f, number: Some(_), .. }) if f.compares() => Ok(None),
             Step::Cat(_) if operands.iter().any(|value| self.embedding_rows(*value).is_none()) => {
                 Err(format!(
-                    "value {first} holds embedding indices, and other operands do not: pass it through an \"embedding\" step first"
+                    "value {first} holds embedding indices, and other operands do not: pass it through an \
+                     \"embedding\" step first"
                 ))
             }
             Step::Reshape(_)

@@ -95,7 +95,8 @@ pub(super) fn pool(step: &Pool, scope: &Scope<'_>) -> ShapeResult {
         let others = [&step.size, &step.stride, &step.padding];
         if others.iter().any(|list| !list.is_empty()) || step.ceil || step.without_padding {
             return Err(
-                "`to` (adaptive pooling) cannot be combined with window settings: leave out either `to` or all of `size`, `stride`, `padding`, `ceil` and `without_padding`"
+                "`to` (adaptive pooling) cannot be combined with window settings: leave out either `to` or all of \
+                 `size`, `stride`, `padding`, `ceil` and `without_padding`"
                     .to_owned(),
             );
         }
