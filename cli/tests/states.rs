@@ -1,5 +1,5 @@
 //! Tests of fairness attribution and repair. Eight US states train a model whose recall of high incomes is lower for
-//! women than for men, because two states' tables lack many such women.
+//! women than for men, because two states' tables lack many of the women with a high income.
 //!
 //! One test uses synthetic data and always runs. The tests on census data run only with `cargo xtask test --all`, and
 //! only if the census files are present.
@@ -66,7 +66,7 @@ fn repair_job(job: &JobSpec, fairness: &Fairness) -> JobSpec {
     JobSpec::from_toml(&file).unwrap()
 }
 
-/// Returns whether the biased states are the two whose removal would shrink the gap most.
+/// Returns whether the biased states are the two whose removal would most shrink the gap between women and men.
 fn biased_states_rank_first(fairness: &Fairness) -> bool {
     let first = &fairness.attribution.as_ref().unwrap().agencies[..2];
     first.iter().all(|agency_effect| BIASED_STATES.contains(&agency_effect.agency.as_str()))
@@ -99,14 +99,15 @@ fn accuracy_by_state<'a>(replayed: &Replay, tables: &'a Tables) -> Vec<(&'a str,
     all
 }
 
-/// Checks that accuracy alone does not reveal the biased states: both are in the better half.
+/// Checks that accuracy alone does not reveal the biased states: both are among the half of the states with the highest
+/// accuracy.
 fn check_accuracy_does_not_reveal_bias(by_state: &[(&str, f64)]) {
     let suspects = &by_state[..by_state.len() / 2];
     let is_suspect = |state: &&str| suspects.iter().any(|(name, _)| name == state);
     assert!(!BIASED_STATES.iter().any(is_suspect), "{by_state:?}");
 }
 
-/// Checks that the job's privacy cost fits `BUDGET`, but not a quarter of it.
+/// Checks that the job's privacy cost fits an epsilon limit of `BUDGET`, but not one of `BUDGET / 4`.
 fn check_budget(replayed: &Replay) {
     let (spec, plan) = (replayed.job.spec(), replayed.job.plan());
     let unit = ProtectedUnit::from_job(spec, plan.main().version).unwrap_or_default();
@@ -147,7 +148,7 @@ fn attribution_ranks_biased_states_first_and_repair_closes_the_gap() {
     assert!(accuracy - accuracy_after < 0.04, "{accuracy} {accuracy_after}");
 }
 
-/// How much higher the model's mean probability is for men with a high income than for such women.
+/// How much higher the model's mean probability is for men with a high income than for women with a high income.
 fn probability_gap(replayed: &Replay, tables: &Tables) -> f64 {
     let (mut trainer, released) = (trainer(replayed.job.spec()), replayed.released());
     let (mut sums, mut features) = ([(0.0, 0.0); 2], Vec::new());

@@ -25,9 +25,9 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// Builds the table of a symmetric distribution from its lower tail: `P(X <= -k)` for k = K..=1 in units of 2^-128,
-    /// strictly positive, ascending, below one half. `spread` is the approximate standard deviation, and only
-    /// determines the size of the guide table.
+    /// Builds the table of a symmetric distribution from its lower tail: `P(X <= -k)` for k from K = `tail.len()` down
+    /// to 1, in units of 2^-128, strictly positive, ascending, below one half. `spread` is the approximate standard
+    /// deviation, and only determines the size of the guide table.
     pub fn new(tail: &[u128], spread: f64) -> Self {
         // P(X <= k) = 1 - P(X <= -k-1): the mirrored half is the two's complement. P(X <= K) = 1
         // needs no threshold.
@@ -38,7 +38,8 @@ impl Table {
         Self { thresholds, cells, shift: PREFIX_BITS - bits, offset: tail.len() as i64 }
     }
 
-    /// Returns the sample for a uniform word. `next_word` supplies further uniform words if they are needed.
+    /// Returns the sample for a uniform 128-bit word whose first 32 bits are `word`. `next_word` supplies the other 96
+    /// bits, 32 at a time, if they are needed.
     #[inline]
     pub fn value(&self, word: u32, next_word: &mut dyn FnMut() -> u32) -> i64 {
         let cell = self.cells[(word >> self.shift) as usize];
@@ -71,8 +72,8 @@ fn prefix(threshold: u128) -> u32 {
     (threshold >> (128 - PREFIX_BITS)) as u32
 }
 
-/// Chooses the number of guide bits so that a cell is 1/26 of the largest probability: about 1 % of all words then fall
-/// into cells with several thresholds, which lie in the tails.
+/// Chooses the number of guide bits so that a cell's probability, `2^-bits`, is about 1/26 of that of the most likely
+/// sample, `0.4 / spread`: about 1 % of all words then fall into cells with several thresholds, which lie in the tails.
 fn guide_bits(spread: f64) -> u32 {
     (spread.max(1.0).log2().ceil() as u32 + 6).clamp(8, 18)
 }

@@ -20,15 +20,16 @@ use crate::support::watch::Watch;
 
 /// The run counts as stuck if a job certifies no round for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
-/// Maximum difference of a parameter from the undisturbed model, allowing for noise and dropouts. A wrong mask makes
-/// the sum uniformly random, which gives differences in the thousands.
+/// Maximum difference of a parameter from the model of the job that ran without faults, allowing for noise and
+/// dropouts. A wrong mask makes the sum uniformly random, which gives differences in the thousands.
 const MAX_MODEL_DISTANCE: f64 = 20.0;
 /// Maximum time between two kills, and before a restart, in milliseconds.
 const MAX_KILL_INTERVAL_MS: u64 = 700;
 const MAX_RESTART_DELAY_MS: u64 = 500;
 /// Number of concurrent jobs, equal to a node's default limit.
 const CONCURRENT_JOBS: usize = 2;
-/// Number of kills per object store outage. An outage lasts one second plus up to `MAX_EXTRA_OUTAGE_MS`.
+/// One object store outage is injected for every this many kills. An outage lasts one second plus up to
+/// `MAX_EXTRA_OUTAGE_MS`.
 const KILLS_PER_OUTAGE: u32 = 12;
 const MAX_EXTRA_OUTAGE_MS: u64 = 6000;
 /// Maximum number of injected faults between two certified rounds of a job. Each fault can use up one of the round's 16
@@ -131,7 +132,7 @@ pub fn run_disturbed(
     Ok(())
 }
 
-/// Kills processes, forces a takeover of this job, or makes the object store fail.
+/// Kills processes, forces another aggregator process to take over this job, or makes the object store fail.
 fn disturb(
     federation: &mut Federation,
     job: &str,

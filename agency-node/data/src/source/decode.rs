@@ -4,8 +4,9 @@
 //! and must be declared. UTF-8 input passes through unchanged, including invalid bytes, so that the table reader can
 //! attribute them to a row.
 //!
-//! A UTF-16 file that has lost a byte is unreadable from that point. Resynchronising on misaligned line ends would also
-//! match inside texts, which would let the author of one cell inject any number of rows.
+//! A UTF-16 file that has lost a byte is unreadable from that point. The reader does not resynchronise by searching for
+//! a line end at an odd byte offset: the halves of two adjacent characters in a cell can form the same bytes, which
+//! would let the author of one cell inject any number of rows.
 
 use std::io::{self, Read};
 

@@ -22,7 +22,8 @@ impl Engine {
     }
 
     /// Builds the first frame of a session. An attempt from the previous session is dropped, because the aggregator
-    /// counted this node as a dropout. If its vector is already masked, the upload can resume instead.
+    /// counted this node as a dropout. If this node's vector for the attempt is already masked, the upload can resume
+    /// instead.
     pub fn hello(&mut self, software_version: &str) -> FromNode {
         let loses_attempt =
             |job: &&ActiveJob| job.resumable_upload().is_none() || !self.jobs.can_resume(job);
@@ -57,8 +58,8 @@ impl Engine {
             ledger: None,
             training_jobs: self.max_training_jobs(),
             other_jobs: others.map(resume_point).take(MAX_TRAINING_JOBS as usize - 1).collect(),
-            // Each of these jobs occupies a job slot, so the node must learn if it has ended, even from an older
-            // aggregator that ignores `other_jobs`.
+            // Each of these jobs occupies a job slot, so the node must learn whether the job has ended, even from an
+            // older aggregator that ignores `other_jobs`.
             waiting_jobs: self
                 .jobs
                 .iter()

@@ -52,8 +52,9 @@ pub struct Config {
     /// is left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trainer_processes: Option<NonZeroUsize>,
-    /// Whether the transformers trainer recomputes each block in the backward pass, which saves most memory for activations
-    /// and takes longer. If it is left out, it does so where activations would exceed 4 GiB.
+    /// Whether the transformers trainer recomputes each block in the backward pass, which saves most of the memory for
+    /// activations and takes longer. If this setting is left out, blocks are recomputed when activations would exceed 4
+    /// GiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gradient_checkpointing: Option<bool>,
     /// Maximum seconds that a trainer program may stay silent before it is terminated and the attempt fails. The

@@ -1,8 +1,8 @@
 //! Compares a table's size with its declared number of records, for the agency's own staff only.
 //!
-//! All parties size their sums for the declared number, and larger totals are clamped. Other parties must not learn
-//! whether a total was clamped, because that reveals something about the row count. Counting requires reading the
-//! table, so the daemon saves the count from each query in a small file for `status`.
+//! All parties choose the integer range of their sums from the declared number, and larger totals are clamped. Other
+//! parties must not learn whether a total was clamped, because that reveals something about the row count. Counting
+//! requires reading the table, so the daemon saves the count from each query in a small file for `status`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,8 @@ const MIN_DEFAULT_RECORDS: u64 = 100;
 /// training.
 const LEADING_DIGITS: [u64; 7] = [10, 15, 20, 30, 40, 60, 80];
 
-/// Returns the default declared count for a table: the next round number that leaves 10 % of room.
+/// Returns the default declared count for a table: the smallest of 100, 150, 200 and so on (see `LEADING_DIGITS`) that
+/// is at least `1.1 * rows`.
 ///
 /// The count is public and is not charged to any budget. All tables of up to 90 rows get the same one. Above that, a
 /// single row changes the count only at the boundaries 136, 181, 272, 363, 545, 727, 909 and so on. These boundaries

@@ -174,7 +174,7 @@ pub fn overlap_fraction_of_rows(a: &Records, b: &Records) -> Result<f64, DataErr
     Ok(if smaller == 0 { 0.0 } else { common as f64 / smaller as f64 })
 }
 
-/// Hashes of a table's rows as they are, before any mapping.
+/// Hashes of a table's rows as they are, before the dataset's mapping of columns and values is applied.
 fn row_hashes(records: &Records) -> Result<HashSet<u64>, DataError> {
     let mut table = records.open()?;
     let Some(mut columns) = table.names() else {

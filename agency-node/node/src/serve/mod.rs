@@ -149,7 +149,7 @@ async fn maintain_session(
         // Reload the credentials for each connection, because they may have been renewed.
         let credentials = match dir.credentials(config) {
             Ok(credentials) => credentials,
-            // An external renewal may be writing the files right now.
+            // The agency's own certificate renewal tool may be writing the certificate and key files right now.
             Err(error) if config.tls.is_some() => {
                 tracing::error!(retry_in = ?max_backoff, "cannot load the agency's own certificate: {error:#}");
                 metrics
@@ -234,8 +234,8 @@ async fn maintain_session(
                 return Ok(wait_while_halted(&why, dir, metrics, stop).await);
             }
         };
-        // Release the data directory only if the engine can restart. An interrupted upload, for example, must stay in
-        // memory to resume in the next session.
+        // Release the data directory only if the engine can restart from its durable state without losing work. An
+        // interrupted upload, for example, must stay in memory to resume in the next session.
         let can_restart = engine.can_restart();
         tokio::select! {
             () = stop_requested(stop) => return Ok(LoopExit::Shutdown),

@@ -1,4 +1,5 @@
-//! Microbatch buffers that are reused between calls, because allocation would dominate the cost of a short step.
+//! Microbatch buffers that are reused between calls to the trainer, because allocation would dominate the cost of a
+//! short step.
 //!
 //! A call reads only values that it wrote itself.
 
@@ -16,8 +17,8 @@ const MAX_RETAINED_BYTES: usize = 1 << 22;
 pub(super) struct ScratchBuffers(Vec<Pass>);
 
 impl ScratchBuffers {
-    /// Returns how many microbatches of `rows` records a thread computes before they are summed. Filling
-    /// `MAX_RETAINED_BYTES` lets threads synchronise less often.
+    /// Returns how many microbatches of `rows` records a thread computes before they are summed. It is as many as fit
+    /// in `MAX_RETAINED_BYTES`, and at least one, so that threads synchronise less often.
     pub(super) fn microbatches_per_thread(shape: &MlpShape, rows: usize) -> usize {
         (MAX_RETAINED_BYTES / Pass::bytes(shape, rows)).max(1)
     }

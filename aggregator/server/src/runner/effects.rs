@@ -60,8 +60,9 @@ impl Runner {
         }
     }
 
-    /// Makes a step durable. If the coordinator attached a checkpoint of the job log, which it does for steps that
-    /// cannot be undone, also sends that checkpoint to all connected agencies.
+    /// Makes a step (one update of the job's state by its coordinator) durable. If the coordinator attached a
+    /// checkpoint of the job log, which it does for steps that cannot be undone, also sends that checkpoint to all
+    /// connected agencies.
     async fn persist(&mut self, update: DurableUpdate) -> anyhow::Result<()> {
         let checkpoint = update.checkpoint.as_ref().and_then(|head| self.bridge.checkpoint(head));
         let aborted = update.entries.iter().any(|entry| entry.kind == KIND_ABORT);
@@ -97,8 +98,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Commits a step and returns whether it is durable. If the failure affects only this job, ends the job and
-    /// releases its agencies.
+    /// Commits a step and returns whether it is durable. If the commit fails for a reason that affects only this job,
+    /// marks the job as failed and tells its agencies that it has ended.
     ///
     /// # Errors
     /// If the store as a whole fails, or another process owns the job.

@@ -46,7 +46,7 @@ pub struct Chart {
     pub reference_lines: Vec<Mark>,
     /// Whether the horizontal axis shows numeric ticks instead of group names.
     pub has_numeric_axis: bool,
-    /// Restricts the visible value range. Bars then become dots, because their origin may lie outside it.
+    /// Restricts the visible value range. Bars then become dots, because `origin` may lie outside the range.
     pub range: Option<(f64, f64)>,
     /// The value at which bars start.
     pub origin: f64,
@@ -76,7 +76,7 @@ pub struct Mark {
 /// A position on the horizontal axis.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct AxisPosition {
-    /// The index among all possible groups. A line breaks at a missing index.
+    /// The group's index along the axis, counting groups that have no mark. A line has a gap where an index is skipped.
     pub rank: usize,
     /// The coordinate, in any unit.
     pub at: f64,

@@ -17,7 +17,7 @@ use crate::messages::{
 };
 use crate::secret::AckKey;
 
-/// A node that has signed a manifest.
+/// The state of a node that has signed the survivor manifest.
 pub(super) struct Acknowledged {
     pub(super) granted: NodeSet,
     pub(super) survivors: NodeSet,
@@ -45,8 +45,8 @@ impl Acknowledged {
             if invalid_tag_signers.is_empty() {
                 return no_quorum(what);
             }
-            // The aggregator lacks the pairwise keys that verify tags, so it may have relayed a signer's invalid tag
-            // in good faith. Report a dispute instead of blaming it.
+            // The aggregator lacks the pairwise keys that verify tags, so it may have relayed a signer's invalid tag in
+            // good faith. Report a dispute instead of blaming the aggregator.
             let what = format!(
                 "no quorum on the manifest without the wrong tags of nodes {invalid_tag_signers}: {what}"
             );

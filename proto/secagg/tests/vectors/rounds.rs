@@ -19,7 +19,8 @@ use super::{view, view_fields, words};
 
 const MAX_ATTEMPTS: u16 = 4;
 
-/// A test case: the graph, the lane width, and the message at which one node drops out.
+/// A test case. `thresholds` and `coin` determine the communication graph, and a vector has `length` lanes of `bits`
+/// bits. `lost` is the node that drops out, and the first kind of message that it fails to send.
 struct Case {
     thresholds: Thresholds,
     coin: Digest,

@@ -76,9 +76,9 @@ impl RevocationSet {
 }
 
 impl RevocationSet {
-    /// Returns the reason to reject or close a connection with this certificate, if any. An agency that is
-    /// revoked by name may still connect with another certificate of its own authority: that is how it
-    /// enrols again, and [`crate::access`] lets it do nothing else.
+    /// Returns the reason to reject or close a connection with this certificate, if any. An agency that is revoked by
+    /// name may still connect with a certificate from the agency's own CA whose key is not revoked: that is how the
+    /// agency enrols again, and [`crate::access`] lets it do nothing else.
     pub fn handshake_refusal(
         &self,
         member: &Member,
@@ -91,8 +91,8 @@ impl RevocationSet {
 
 impl RevocationSet {
     /// Returns whether a session without a certificate, opened at `since`, must end. That is so if the member is
-    /// revoked, if one of its certificates was revoked after `since`, or if it enrolled again after `since`, when the
-    /// name may have passed to a different person.
+    /// revoked, if one of its certificates was revoked after `since`, or if it enrolled again after `since`, because a
+    /// new enrolment may have given the name to a different person.
     pub fn ends_session(&self, member: &Member, since: SystemTime) -> bool {
         let is_later = |times: &BTreeMap<Member, SystemTime>| {
             times.get(member).is_some_and(|time| since < *time)

@@ -1,4 +1,5 @@
-//! The node's end of a session. It requests heartbeats (see `liveness.rs`) and filters them out of the stream.
+//! The node's end of a session. It requests heartbeats (empty frames, called pulses in the code; see `liveness.rs`) and
+//! filters them out of the stream.
 
 use tokio_stream::Stream;
 use tonic::transport::Channel;

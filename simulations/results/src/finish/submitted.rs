@@ -6,7 +6,8 @@ use tributary_job::{Job, JobSpec};
 use tributary_federation::evidence::RunDir;
 
 /// Returns the file's job with the overrides of `job submit` (study, rounds and number of agencies) taken from the
-/// evidence. Other settings of the file are unchanged.
+/// evidence, as are the values chosen for settings that the file leaves unset. Other settings of the file are
+/// unchanged.
 #[must_use]
 pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
     // Verification reports invalid evidence later.

@@ -37,7 +37,8 @@ pub fn load(
     Ok((sweep, cells))
 }
 
-/// Writes the JSON document and the available tables and plots. `failure` is the cells' error, if any.
+/// Writes `document` as JSON, and each result table or plot in `texts` that is not `None`. `failure` is the error from
+/// running the sweep's cells, if any, and is returned together with any write error.
 pub fn write(
     written: &WrittenFiles,
     (name, document): (&str, &impl Serialize),
@@ -51,7 +52,7 @@ pub fn write(
     combine_outcomes(failure, written.put(&files))
 }
 
-/// Returns a cell's name in the output of `language` and `inventory`.
+/// Returns a cell's name in the output of the `language` and `inventory` benchmarks.
 pub fn kind(cell: &Cell) -> String {
     if cell.method == TrainingMethod::Federated { cell.label.clone() } else { cell.method.name() }
 }

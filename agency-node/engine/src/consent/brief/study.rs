@@ -17,7 +17,7 @@ pub struct StudyBrief {
     pub kind: &'static str,
     /// The study's hash, hex.
     pub study: String,
-    /// The requested access, including its requester and time.
+    /// The requested access, including who requested it and when.
     #[serde(flatten)]
     pub asks: Study,
     /// The aggregator's address and the fingerprint of its pinned key.
@@ -51,9 +51,9 @@ pub struct StudyBrief {
 pub struct StudyBudget {
     /// Epsilon that the study's jobs have spent or reserved.
     pub taken: f64,
-    /// Epsilon remaining for all jobs.
+    /// Epsilon remaining in the dataset's budget, for jobs inside and outside this study.
     pub left: f64,
-    /// The account's permanent limit.
+    /// The maximum total epsilon of the dataset's budget, over all past and future jobs.
     pub limit: f64,
 }
 
@@ -83,7 +83,8 @@ impl StudyBrief {
             left: status.left,
             limit: status.limit,
         });
-        // Columns and terms of use apply to the work within a project, not to its charter.
+        // Columns and terms of use apply to the work within a project, not to its charter (the document that an agency
+        // approves to join the project).
         let applicable_card =
             card.as_ref().ok().and_then(Option::as_ref).filter(|_| !study.charter);
         let visible_columns = applicable_card

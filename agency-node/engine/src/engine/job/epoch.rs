@@ -19,9 +19,10 @@ pub(in crate::engine) struct JobKeys {
     /// The confirmed pairwise keys of the latest complete key epoch.
     pub(in crate::engine) ready: Option<Box<NodeEpoch>>,
     pending: Option<PendingAgreement>,
-    /// The latest epoch number and restart count that this node has answered, regardless of the outcome. This ensures
-    /// that the node contributes only once to each epoch's joint coin flip, which seeds the communication graph of
-    /// secure aggregation. This field is persisted before the answer is sent.
+    /// The epoch number and restart count (how often that epoch's key agreement was started over) of the latest
+    /// `EpochStart` that this node has answered, whether or not the agreement completed. This ensures that the node
+    /// contributes only once to each epoch's joint coin flip, which seeds the communication graph of secure
+    /// aggregation. This field is persisted before the answer is sent.
     pub(in crate::engine) answered: Option<(u32, u8)>,
 }
 

@@ -25,7 +25,8 @@ pub enum Budget {
     /// Permanently lower the limit of a dataset's budget. A running daemon pauses briefly.
     ///
     /// A lower limit is a stronger guarantee for all past and future releases. It also allows further jobs if jobs have
-    /// used up the part of delta that is reserved for masking, sampling and cryptography.
+    /// used up the part of delta that is reserved for masking, sampling and cryptography, because the same jobs consume
+    /// less of that part at a lower epsilon limit.
     Tighten {
         #[command(flatten)]
         dir: DataDirArg,
@@ -38,8 +39,8 @@ pub enum Budget {
     /// Add the spending from another budget ledger of this agency. A running daemon pauses briefly.
     ///
     /// Use this if a copy of this directory ran concurrently, such as on a replaced machine that was left on, or if the
-    /// agency enrolled again after spending budget. It prevents a budget from being spent twice. A node that refuses to
-    /// connect because of that ledger connects again.
+    /// agency enrolled again after spending budget. It prevents a budget from being spent twice. If this node refuses
+    /// to connect because it has detected the other ledger, it connects again after this command.
     Absorb {
         #[command(flatten)]
         dir: DataDirArg,

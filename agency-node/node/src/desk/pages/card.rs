@@ -196,7 +196,8 @@ async fn passkey_confirmation_form(
 }
 
 /// Returns a notice if the signed-in steward may not preview a card. A preview is restricted because it reads the
-/// records. The local desk has no such check and needs no policy.
+/// records. A desk that was opened with a local one-time link has no signed-in steward, so this check is skipped and
+/// the node's policy is not loaded.
 async fn locked_notice(
     desk_request: &DeskRequest,
     name: &str,

@@ -20,19 +20,19 @@ pub enum Write<'a> {
 }
 
 impl Write<'_> {
-    /// Returns whether the write can be deferred to the next required transaction, because nothing that is sent depends
-    /// on it.
+    /// Returns whether the write can be deferred to the transaction of the next non-deferrable write, because nothing
+    /// that the node sends depends on this write.
     ///
     /// Losing a deferred write is equivalent to a slightly earlier crash. An attempt stays charged whether or not it is
-    /// marked as sent, and the aggregator resends the state and checkpoint. The audit log then has the round's release
-    /// but not its certificate. The next round starts by storing the updated key-epoch secret, which cannot be
-    /// deferred, so the new state is durable before that round uses it.
+    /// marked as sent, and the aggregator resends the state and checkpoint. The audit log then records that the node
+    /// released its vector, but not that the round was certified. The next round starts by storing the updated
+    /// key-epoch secret, which cannot be deferred, so the new state is durable before that round uses it.
     pub fn is_deferrable(&self) -> bool {
         match self {
             Self::Change(StateChange::Ledger(entry)) => entry.kind == SENT,
             Self::Change(StateChange::Checkpoint { conflict, .. }) => conflict.is_none(),
-            // A state that includes a client state cannot be deferred, because the aggregator cannot resend the client
-            // state.
+            // A model state that comes with a client state (the agency's private SCAFFOLD control variate or
+            // personalised layers) cannot be deferred, because the aggregator cannot resend the client state.
             Self::Change(StateChange::State { client_state, .. }) => client_state.is_none(),
             Self::Audit(_, Event::RoundCertified { .. }) => true,
             _ => false,

@@ -1,5 +1,5 @@
-//! Compares the clipped gradients of every operation with parameters, alone and in the predefined networks, with a
-//! naive autograd loop.
+//! Compares the clipped gradients of every operation that has parameters, alone and in the predefined networks, with
+//! those of a naive loop that runs autograd on one record at a time.
 
 use tch::{Kind, Tensor};
 
@@ -62,7 +62,7 @@ fn embedding_with_repeated_indices_matches_the_naive_loop() {
         let table = p.add("table", &[4, 3], Init::Uniform(1.0)).unwrap();
         let network =
             Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(sine_loss(&t.embedding(&x[0], table)?)));
-        // Nine positions over four indices: every row repeats some.
+        // Each record has nine indices into a table of four embeddings, so every record repeats an index.
         assert_matches_naive(&network, &p, &[indices(&[6, 9], 4, 2)]);
         assert_matches_naive(&network, &p, &[indices(&[6], 4, 2)]);
     }

@@ -13,7 +13,7 @@ use crate::models::published_sums;
 const BATCH_LINES: u64 = 16;
 
 /// Returns the number of rounds that contributed to a job's exported parameters or answer, given its last certified
-/// round. The state, which may be gigabytes, is not read.
+/// round. The model state, which may be gigabytes, is not read.
 ///
 /// # Errors
 /// From the store.
@@ -27,8 +27,9 @@ pub(super) async fn contributing_rounds(
     Ok(job.plan().contributing_rounds(completed, &evaluations(store, id, job).await?))
 }
 
-/// Like [`contributing_rounds`], but counts every round if the evaluation sums that would exclude later rounds are
-/// lost. The list of models that used an agency's data must never be incomplete.
+/// Like [`contributing_rounds`], but counts every round if the store has lost the evaluation sums, which identify the
+/// best model and so exclude the rounds after that model. The list of models that used an agency's data must never be
+/// incomplete.
 pub(super) async fn max_contributing_rounds(
     store: &Store,
     id: &str,

@@ -63,7 +63,8 @@ pub(in crate::regression) fn check_rank(
     tolerance: Option<f64>,
 ) -> Result<(), AnalysisError> {
     let (size, count) = (information.size(), design.terms.len());
-    // The intercept goes first, so that the dependent parameter is a term.
+    // The intercept goes first, so that the parameter reported as linearly dependent on earlier ones is a term, not the
+    // intercept.
     let order: Vec<usize> = (count..size).chain(0..count).collect();
     let leading = |size: usize| Matrix::from_fn(size, |a, b| information[(order[a], order[b])]);
     let Err(position) = leading(size).cholesky(tolerance.unwrap_or(COLLINEAR_TOLERANCE)) else {

@@ -99,7 +99,7 @@ impl CnnShape {
             if kernel > height.min(width) {
                 let problem = format!(
                     "a kernel of {kernel} x {kernel} does not fit into the {height} x {width} pixels \
-                     that block {number} reads: make it smaller, or leave out blocks"
+                     that block {number} reads: use a smaller kernel, or leave out blocks"
                 );
                 return Err(SpecError::new("model.kernel", problem));
             }
@@ -109,7 +109,7 @@ impl CnnShape {
                 let [height, width] = convolved;
                 let problem = format!(
                     "a pooling window of {pool} x {pool} is larger than the {height} x {width} pixels of block \
-                     {number}: make it smaller, or leave out blocks"
+                     {number}: use a smaller window, or leave out blocks"
                 );
                 return Err(SpecError::new("model.pool", problem));
             }

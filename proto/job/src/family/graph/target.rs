@@ -47,7 +47,7 @@ impl Graph {
             return Ok(());
         }
         let problem = format!(
-            "the last step gives {output_shape:?}, but the output must have one number per target, in any shape: {target_len}"
+            "the last step gives {output_shape:?}, but the output must have one number per target ({target_len} in total), in any shape"
         );
         Err(SpecError::new("model.steps", problem))
     }

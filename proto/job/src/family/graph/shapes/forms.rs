@@ -112,7 +112,7 @@ pub(super) fn cat(step: &Cat, scope: &Scope<'_>) -> ShapeResult {
         let mut mismatches = pairs.filter(|(dim, (a, b))| a != b && *dim != cat_dim);
         if shape.len() != output_shape.len() || mismatches.next().is_some() {
             return Err(format!(
-                "{output_shape:?} and {shape:?} differ in more than dimension {cat_dim}"
+                "{output_shape:?} and {shape:?} may differ only in the size of dimension {cat_dim}"
             ));
         }
         let new_sum = sum.checked_add(dimension_size(shape, step.dim)?);
