@@ -21,9 +21,9 @@ pub enum BudgetError {
     Exhausted(Box<BudgetShortfall>),
     /// The part of delta that is reserved for terms other than noise would be exceeded.
     #[error(
-        "dataset {dataset}: {jobs} jobs have used up the part of delta {delta:e} that is reserved for masking, \
-         sampling and cryptography. The delta used per job grows with the epsilon limit, so a lower limit allows more \
-         jobs (`agency-node budget tighten`)"
+        "dataset {dataset}: {jobs} jobs have used up the part of delta {delta:e} that is reserved for failures of \
+         masking, the noise sampler and cryptography. The delta used per job grows with the epsilon limit, so a lower \
+         limit allows more jobs (`agency-node budget tighten`)"
     )]
     DeltaExhausted {
         /// The dataset.

@@ -339,7 +339,7 @@ pub(crate) fn budget_limit(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLim
         match max_epsilon.filter(|max_epsilon| epsilon > *max_epsilon) {
             Some(max_epsilon) => format!(
                 "an epsilon limit of {epsilon} at delta {delta:e} is too high: each job's delta cost for masking, \
-                 sampling and cryptography grows with the limit, so a few jobs would exhaust delta. At most \
+                 noise sampling and cryptography grows with the limit, so a few jobs would exhaust delta. At most \
                  {max_epsilon} works at this delta"
             ),
             None => format!("an epsilon limit of {epsilon} at delta {delta:e} leaves nothing to spend"),

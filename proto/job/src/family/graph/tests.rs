@@ -186,7 +186,7 @@ fn numeric_targets_replace_the_label_and_are_validated() {
     let times = "intervals = [1.0]\ninputs";
     assert_message(FORECAST, "inputs", times, "model.target: cannot be combined with `intervals`");
     let output_error =
-        "gives [1, 3], but the output must have one number per target, in any shape: 4";
+        "gives [1, 3], but the output must have one number per target (4 in total), in any shape";
     let narrow = FORECAST.replace("shape = [3, 7]", "shape = [3, 6]");
     assert_message(&narrow, "[1, 7]", "[1, 6]", output_error);
     let wide = FORECAST.replace("shape = [3, 7]", "shape = [3, 10]");

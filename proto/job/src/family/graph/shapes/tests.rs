@@ -355,7 +355,10 @@ fn reshaping_steps_infer_shapes_and_reject_mismatches() {
             json!({ "op": "slice", "x": 0, "dim": 3, "from": 0, "to": 1 }),
             "[1, 6, 4] has no dimension 3",
         ),
-        (json!({ "op": "cat", "x": [0, 1], "dim": 1 }), "differ in more than dimension 1"),
+        (
+            json!({ "op": "cat", "x": [0, 1], "dim": 1 }),
+            "may differ only in the size of dimension 1",
+        ),
         (json!({ "op": "cat", "x": [], "dim": 1 }), "joins no values: name at least one"),
         (json!({ "op": "expand", "x": 0, "to": [1, 6, 8] }), "only sizes of 1 can be repeated"),
         (
