@@ -38,10 +38,13 @@ pub enum DpError {
         /// Smallest useful per-node bound on a quantised coordinate.
         needed: i64,
     },
-    /// No noise multiplier reaches the target epsilon.
+    /// No noise multiplier reaches the target epsilon. A *release* is one noisy sum, and a *fixed-noise* release is one
+    /// whose noise is not calibrated to the target. The *deductions* are the parts of delta that are set aside for
+    /// rounding, sampler error, masking and cryptographic failure.
     #[error(
         "epsilon {target} cannot be reached at delta {delta}: the fixed-noise releases and the deductions from delta \
-         alone cost {floor}; raise the target or the noise of those releases, or use fewer of them"
+         (for numerical and cryptographic error) alone cost epsilon {floor}; raise the target epsilon or the noise \
+         of those releases, or use fewer of them"
     )]
     Unreachable {
         /// Target epsilon.
@@ -76,7 +79,7 @@ pub enum DpError {
     #[error("the operating system's random generator failed: {0}; release nothing and retry")]
     Randomness(String),
     /// A stated value differs from the one derived from its parameters.
-    #[error("{field} is stated as {stated} but its parameters give {derived}: do not trust it")]
+    #[error("{field} is stated as {stated} but its parameters give {derived}: do not trust the stated value")]
     Mismatch {
         /// Name of the field.
         field: String,

@@ -20,7 +20,7 @@ pub enum Kind {
         min: f64,
         /// Upper bound, above the lower one.
         max: f64,
-        /// All possible values, ascending. If listed, groups and quantiles use them.
+        /// All possible values, ascending. If listed, `GROUP BY` and quantiles use these values.
         values: Option<Vec<f64>>,
     },
     /// `true` and `false`.
@@ -49,7 +49,7 @@ pub struct TimeDomain {
     pub last: Moment,
     /// The resolution: day, second, or the unit to which a query truncates.
     pub unit: TimeUnit,
-    /// All possible values, ascending. If listed, groups use them.
+    /// All possible values, ascending. If listed, `GROUP BY` uses these values.
     pub values: Option<Vec<Moment>>,
 }
 

@@ -45,7 +45,8 @@ pub struct Person {
     pub revoked_at: Option<i64>,
 }
 
-/// A certificate that is about to be issued, or one from an agency's own authority that a member has presented.
+/// A certificate that is about to be issued, or one that a member has presented and that an agency's own certificate
+/// authority issued.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewCertificate {
     /// The member who holds the certificate.
@@ -89,7 +90,7 @@ pub struct TrustedAuthorities {
 pub struct RevokedIdentities {
     /// Members that are revoked.
     pub members: Vec<String>,
-    /// Public key hashes of revoked certificates that have not expired.
+    /// SHA-256 hashes of the public keys of revoked certificates that have not expired.
     pub keys: Vec<[u8; 32]>,
     /// When each member enrolled last, Unix seconds.
     pub enrolled: Vec<(String, i64)>,
@@ -162,7 +163,8 @@ pub struct Commit<V = Vec<u8>> {
     pub term: Option<i64>,
     /// New state and reason.
     pub state: Option<(JobState, String)>,
-    /// The typed reason that belongs to `state`, as JSON. It is replaced whenever the reason is.
+    /// The typed reason that belongs to `state`, as JSON. Whenever the stored reason is replaced, this value (even
+    /// `None`) replaces the stored typed reason.
     pub reason_code: Option<String>,
     /// New progress JSON.
     pub progress: Option<String>,
@@ -214,10 +216,10 @@ pub enum TokenRefusal {
     #[error("the token has expired; ask the operator for a new one")]
     Expired,
     /// Another agency has that signing key.
-    #[error("the signing key belongs to another agency; make a new one")]
+    #[error("the signing key belongs to another agency; make a new key")]
     KeyTaken,
     /// A certificate was already issued for this key.
-    #[error("the key of the certificate request has been used before; make a new one")]
+    #[error("the key of the certificate request has been used before; make a new key")]
     KeyUsed,
 }
 
@@ -231,7 +233,7 @@ pub enum CertificateRefusal {
     #[error("the certificate is revoked; ask the operator for a new token")]
     Revoked,
     /// A certificate was already issued for this key.
-    #[error("the key of the certificate request has been used before; make a new one")]
+    #[error("the key of the certificate request has been used before; make a new key")]
     KeyUsed,
     /// The member has the maximum number of valid certificates.
     #[error(
@@ -297,7 +299,7 @@ pub enum StoreError {
          it, and `aggregator backup restore` restores a backup"
     )]
     NoState(String),
-    /// The PostgreSQL database belongs to another signing key.
+    /// The PostgreSQL database holds the state of an aggregator with a different signing key.
     #[error(
         "{0} holds the state of another federation: its signing key is not the one in this data directory. Give each \
          federation a database of its own, and give all processes of a federation the same keys"

@@ -155,7 +155,7 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
     all.filter(|link| !link.contains("://") && !link.contains(' '))
 }
 
-/// Removes code fences.
+/// Removes fenced code blocks, including their contents.
 fn without_code(text: &str) -> String {
     let fences = text.split("\n```").flat_map(|part| part.split("\n   ```"));
     fences.step_by(2).collect::<Vec<_>>().join("\n")

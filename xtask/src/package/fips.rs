@@ -9,7 +9,8 @@ use tributary_flights::python::runs;
 
 use crate::support::command::capture;
 
-/// Environment variable that names a prebuilt FIPS module, built from the source that its certificate specifies.
+/// Environment variable that names a prebuilt FIPS module, built from the source that its FIPS validation certificate
+/// specifies.
 const PREBUILT_MODULE_VARIABLE: &str = "AWS_LC_FIPS_SYS_SYSTEM_DIR";
 
 /// Checks that the tools for building the FIPS module are installed.
@@ -19,7 +20,7 @@ pub fn check_tools() -> Result<()> {
         tools.iter().filter(|(tool, flag)| !runs(tool, &[*flag])).map(|(tool, _)| *tool).collect();
     ensure!(
         missing.is_empty() || std::env::var_os(PREBUILT_MODULE_VARIABLE).is_some(),
-        "the FIPS module is built with cmake, go and perl, and these do not run: {} (Debian: cmake golang-go perl)",
+        "the FIPS module is built with cmake, go and perl, but {} could not be run (Debian: cmake golang-go perl)",
         missing.join(", ")
     );
     Ok(())

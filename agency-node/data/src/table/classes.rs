@@ -42,7 +42,7 @@ impl Classes {
     }
 }
 
-/// Describes the allowed label values, for an error message.
+/// Describes why a label cell is invalid, as the end of an error message, such as `neither "yes" nor "no"`.
 pub(crate) fn describe_expected_label(label: &LabelSpec) -> String {
     match &label.values {
         LabelValues::Binary { positive, negative: Some(negative) } => {

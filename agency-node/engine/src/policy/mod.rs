@@ -341,7 +341,7 @@ impl Policy {
         self.check_size(job)?;
         self.check_analysis(job)?;
         // Even an analysis without noise groups records by its person column. That column may be hidden on the dataset
-        // card, so it must be the one that the policy names.
+        // card, so the job's person column must be the one that `person_columns` names.
         let groups_by_person = spec.analysis().is_some() && spec.person_column().is_some();
         if groups_by_person || (spec.privacy.mode.is_private() && spec.unit() == Unit::Person) {
             let column = spec.person_column();

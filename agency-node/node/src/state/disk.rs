@@ -14,7 +14,8 @@ use crate::stop::{Stopping, stop_requested};
 /// Interval for polling an unwritable disk.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Maximum delay after an outage that recurred immediately because too little space was freed.
+/// Maximum delay before the first check of the disk in an outage. The delay doubles if an outage begins within this
+/// time after the previous one ended, as happens when too little space was freed.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 
 /// SQLite's result code for a full disk: <https://www.sqlite.org/rescode.html#full>.
@@ -55,7 +56,8 @@ impl Outage {
         }
     }
 
-    /// Returns the disk's problem if it may have caused `error`. Other problems are reported once the disk works again.
+    /// Returns the disk's problem if it may have caused `error`. If `error` has another cause as well, that cause is
+    /// reported once the disk works again.
     pub fn diagnose(&self, error: &anyhow::Error) -> Option<String> {
         // An upload without a budget charge is a software defect, and must not be retried as a disk outage.
         if error.is::<NotCharged>() {

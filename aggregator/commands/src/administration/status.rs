@@ -23,8 +23,8 @@ use tributary_wire::reasons::{PauseReason, WaitReason};
 
 use crate::administration::{check, store};
 
-/// Maximum number of finished jobs in the text output. The newest are shown. It also limits the warnings about lost
-/// objects.
+/// Maximum number of finished jobs in the text output. The newest are shown. This is also the maximum number of
+/// warnings about lost objects.
 const MAX_FINISHED_JOBS: usize = 10;
 
 /// The data that the command displays.
@@ -140,8 +140,8 @@ pub(super) async fn store_problem(store: &Store, outages: &[Outage]) -> Option<S
     (!is_denied).then(|| problem.to_string())
 }
 
-/// Loads the jobs that are not retired, oldest first, and counts those omitted. Unless `all` is set, older finished
-/// jobs are omitted.
+/// Loads the jobs that are not retired (hidden from lists), oldest first. Unless `all` is set, only the newest
+/// `MAX_FINISHED_JOBS` of the finished jobs are loaded. Also returns the number of jobs that this limit omits.
 async fn jobs(view: &View, all: bool) -> anyhow::Result<(Vec<JobStatus>, usize)> {
     if all {
         let mut jobs = queue::statuses(view).await?;

@@ -49,7 +49,7 @@ const PROJECTS: &str = "/tributary.v1.Control/ListProjects";
 const NOTIFICATIONS: &str = "/tributary.v1.Control/Notifications";
 const REVOKE: &str = "/tributary.v1.Control/Revoke";
 
-/// The rules for all pages except those of the organisation's sign-in.
+/// The rules for all pages except those of single sign-on.
 pub const PAGES: &[Rule] = &[
     unlisted("/style.css", Audience::Everybody),
     unlisted("/", Audience::Everybody),
@@ -106,7 +106,8 @@ pub const PAGES: &[Rule] = &[
     ),
     unlisted("/jobs/{job}", Audience::CallersOf(STATUS)),
     unlisted("/jobs/{job}/cancel", Audience::CallersOf(CANCEL)),
-    // Any user who may see jobs can obtain a model card's content. The files need their own permissions.
+    // Any user who may see jobs can obtain a model card's content. Downloading the release or the model's files needs a
+    // separate permission.
     unlisted("/models/{job}", Audience::CallersOf(STATUS)),
     unlisted("/models/{job}/release.tar", Audience::CallersOf(RELEASE)),
     unlisted("/models/{job}/{*file}", Audience::CallersOf(MODEL)),
@@ -114,7 +115,7 @@ pub const PAGES: &[Rule] = &[
         "/notifications",
         Audience::CallersOf(NOTIFICATIONS),
         "Notifications",
-        "See what has happened to your studies and jobs, and choose where that is mailed.",
+        "See what has happened to your studies and jobs, and choose the email address for notifications.",
     ),
     // No gRPC call lists users, so this page requires the permission to revoke members.
     section(
@@ -125,7 +126,7 @@ pub const PAGES: &[Rule] = &[
     ),
 ];
 
-/// The rules for the pages of the organisation's sign-in. `/connect` does its own authorisation.
+/// The rules for the pages of single sign-on. `/connect` does its own authorisation.
 const SIGN_IN_PAGES: &[Rule] = &[
     unlisted("/sign-in", Audience::Everybody),
     unlisted("/sign-in/back", Audience::Everybody),

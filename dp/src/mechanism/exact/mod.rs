@@ -4,7 +4,7 @@
 //! `steps`, and a value within [-1, 1] is rounded individually to one of the two multiples of `1 / steps` around it. No
 //! sum is rounded and none is a floating-point number, so the sensitivity has neither the wide encoding's `sqrt(d)`
 //! term for rounding d coordinates nor a term for floating-point error: it is `D = steps * clip_norm`, where
-//! `clip_norm` bounds the L2 norm of what one unit adds if a count adds 1.
+//! `clip_norm` bounds the L2 norm of one unit's contribution before it is multiplied by `steps`.
 //!
 //! # Why it is private
 //!
@@ -12,12 +12,13 @@
 //! addition to the noisy sum; an adversary that does not see it learns less. Each value is rounded with its own
 //! randomness, whose distribution is the same in both cases. Given that randomness the two sums differ by exactly what
 //! the one unit adds: integers of L2 norm at most D, because [`Grid::round`] never leaves `[-steps, steps]`, whatever
-//! the value. Between two discrete Gaussians that are a vector of integers of norm D apart the Renyi divergence is that
-//! of the accountant, in both directions (see `accountant/gaussian.rs`). As this holds for every outcome of the
-//! randomness, it holds for the joint distribution, and for an adversary that sees only the sum.
+//! the value. Between two discrete Gaussians that are a vector of integers of norm D apart the Renyi divergence is the
+//! one that the privacy accountant assumes, in both directions (see `accountant/gaussian.rs`). As this holds for every
+//! outcome of the randomness, it holds for the joint distribution, and for an adversary that sees only the sum.
 //!
 //! The clamp comes before the noise and never increases the distance between two integers; the reduction modulo 2^b
-//! comes after it. Neither therefore affects the argument, but an answer is wrong if either changes a value.
+//! (for lanes of b bits) comes after the noise. Neither therefore affects the argument, but an answer is wrong if
+//! either changes a value.
 
 use rand_core::{CryptoRng, RngCore};
 
@@ -28,7 +29,8 @@ use super::release::{MIN_SIGMA_LOCAL, Release, SLACK, kappa};
 use super::tau::discrete_sum_tau;
 use crate::error::DpError;
 
-/// Maximum number of steps between 0 and 1 in a private release, which is far finer than its noise.
+/// Maximum number of steps between 0 and 1 in a private release. At this number, one step is far smaller than the
+/// noise.
 const MAX_PRIVATE_STEPS: f64 = 1_048_576.0;
 
 /// Maximum sigma that the noise sampler supports, 2^28.
@@ -42,7 +44,8 @@ const MAX_GRID_STEPS: u64 = 1 << 48;
 pub struct Grid(u64);
 
 impl Grid {
-    /// Returns the finest grid on which the sum of `values` values fits into 64 bits. Used for sums without noise.
+    /// Returns the finest grid on which a sum fits into 64 bits. `values` is the number of terms in the sum. Used for
+    /// sums without noise.
     pub fn finest(values: u64) -> Self {
         let max_steps = (1_u64 << 62) / values.max(1);
         let steps: u64 = if max_steps == 0 { 1 } else { 1 << max_steps.ilog2() };
@@ -116,8 +119,9 @@ pub(super) fn check(p: &ReleaseParameters) -> Result<(), DpError> {
     Ok(())
 }
 
-/// Derives a release in exact encoding. The number of steps is the largest power of two at which `max_units_per_node`
-/// rows in one coordinate at every node, plus the noise, fit into 31 bits. Additional rows are counted up to the clamp.
+/// Derives a release in exact encoding. The number of steps is the largest power of two at which
+/// `cohort * max_units_per_node * steps`, plus the bound on the summed noise, fits into 31 bits. A node may have more
+/// rows than `max_units_per_node`, but each of its sums is limited to `[-clamp, clamp]`.
 pub(super) fn derive(p: &ReleaseParameters) -> Result<Release, DpError> {
     let honest_survivors = p.honest_survivors()?;
     let (n, rows) = (f64::from(p.cohort), p.max_units_per_node as f64);

@@ -1,9 +1,10 @@
 //! Validation of the secret shares that the aggregator relays to a node (check 4 in `PROTOCOL.md`).
 //!
 //! A quorum must have signed the same context hash as this node. The *parcel* of shares from each peer (its *dealer*)
-//! must decrypt and match the published hashes, and both peers must have the same *edge*, the secret behind their
-//! pairwise mask. A bad share is detected before any vector is sent: the node complains, continues without that dealer,
-//! and rejects any upload grant that includes it.
+//! must decrypt and match the published hashes, and the dealer and this node must have the same *edge*, the secret
+//! behind their pairwise mask. A bad share is detected before any vector is sent: the node complains, continues without
+//! that dealer, and rejects any upload grant (the aggregator's list of the nodes that may send a vector) that includes
+//! that dealer.
 
 use std::collections::BTreeMap;
 
@@ -25,11 +26,12 @@ pub(super) struct PeerKeys {
     pub(super) ack: AckKey,
 }
 
-/// The state of a node that has sent its commit. The escrow seed was wiped after sealing the edges, and only the
-/// holders' shares can reconstruct it.
+/// The state of a node that has sent its commit. The node wiped its escrow seed after using it to encrypt the edges, so
+/// that seed can be reconstructed only from its secret shares.
 pub(super) struct Committed {
     pub(super) self_seed: SelfSeed,
-    /// In the complete graph a node holds a share of its own seeds.
+    /// This node's shares of its own two seeds. A node holds them only in the complete graph, where all nodes are
+    /// peers.
     pub(super) own_shares: Option<SharePair>,
     pub(super) inbound: BTreeMap<NodeIndex, PeerKeys>,
 }

@@ -1,8 +1,8 @@
 //! Checks a job offer before anything is loaded, reserved or answered.
 //!
 //! The public conditions come first (signature, plan, policy, roster, budget), then the approval, then the permitted
-//! hours. An offer that lacks only an approval, a permitted hour or its trainer waits, and is reconsidered when that
-//! changes.
+//! hours. An offer waits if it only needs an approval, a permitted hour, or a trainer that has finished loading the
+//! model. The offer is reconsidered when the missing condition is met.
 
 use tributary_data::source::column_key;
 use tributary_job::manifest::offer_digest;
@@ -41,7 +41,8 @@ pub(crate) struct PendingOffer {
     /// The job's planned epsilon. It is cached, like `cost`, for rechecking the approval.
     epsilon: Option<f64>,
     cost: Option<JobCost>,
-    /// The deferral that was sent to the aggregator. `None` if only the trainer is missing.
+    /// The deferral (the reason why the offer waits) that was sent to the aggregator. `None` if only the trainer is
+    /// missing.
     deferral: Option<Deferral>,
     /// The retry schedule, if the dataset could not be read.
     retry: Option<ReadRetry>,
@@ -159,8 +160,8 @@ impl Engine {
     /// Keeps the oldest pending training offers, up to the number of slots, and refuses the rest as `Busy` so that they
     /// are offered again later.
     ///
-    /// One further offer stays if it waits only for its trainer. Otherwise it would load its model at every offer and
-    /// never be accepted.
+    /// One further offer stays if it waits only for its trainer. If that offer were refused, the node would start
+    /// loading the model anew each time the offer is repeated, and would never accept the job.
     fn refuse_surplus(&mut self, now: &Now, out: &mut Vec<Output>) {
         let training = self.waiting.iter().filter(|waiting| !waiting.is_query());
         let mut surplus: Vec<_> = training
@@ -251,8 +252,8 @@ impl Engine {
             }
             Err(deferral) => return self.refuse(now, hash, &deferral, out),
         };
-        // Free the preempted jobs' memory before this job's model and records are loaded. If loading has failed
-        // before, they keep their slots until it succeeds.
+        // Free the preempted jobs' memory before this job's model and records are loaded. If loading has failed before,
+        // the jobs to preempt keep their slots until loading succeeds.
         if retry.is_none() {
             self.preempt_jobs(now, &preempted, &offered.job, out);
         }
@@ -403,8 +404,8 @@ impl Engine {
         let yearly = self.ledger.yearly_spending(dataset, &job, cost, now.time());
         match yearly.filter(|yearly| cost.is_some() && yearly.committed_with_job > yearly_limit) {
             Some(yearly) if yearly.min_epsilon >= yearly_limit => Err(budget_spent(format!(
-                "dataset {dataset}: the policy allows epsilon {yearly_limit} a year, and with this budget's terms \
-                 even the smallest release counts as {:.3}: raise max_epsilon_per_year above that, or lower the \
+                "dataset {dataset}: the policy allows epsilon {yearly_limit} a year, and in this budget's accounting \
+                 even the smallest release counts as {:.3}: raise max_epsilon_per_year above that value, or lower the \
                  budget's limit (`agency-node budget tighten`)",
                 yearly.min_epsilon
             ))),
@@ -506,7 +507,7 @@ impl Engine {
             && version != active.dataset_version
         {
             let local = format!(
-                "the dataset {} has changed since the approval by {name}, which is void",
+                "the dataset {} has changed since the approval by {name}, so that approval is void",
                 active.job.spec().dataset
             );
             let public = Refusal::new(RefusalCode::NotApproved, "");
@@ -533,7 +534,7 @@ impl Engine {
         Ok(active)
     }
 
-    /// Pins keys on first use. The pins are persisted before the job.
+    /// Pins keys on first use. The pins are persisted before the job's acceptance is persisted.
     fn pin_peers(&mut self, now: &Now, job: &str, new_pins: Vec<NewPin>, out: &mut Vec<Output>) {
         for NewPin { agency, fingerprint } in new_pins {
             let pin_origin = format!("first use in job {job}");

@@ -224,7 +224,7 @@ fn a_state_with_another_history_than_the_certified_one_is_refused() {
     }
 }
 
-/// All evaluations are reserved in advance. Early stopping frees the unused reservation.
+/// The privacy budget for all evaluations is reserved in advance. Early stopping frees the unused reservation.
 #[test]
 fn early_stopping_frees_the_unused_reservation() {
     let mut federation = early_stopping_federation(JOB);
@@ -252,8 +252,8 @@ fn early_stopping_frees_the_unused_reservation() {
     assert_eq!(job_outcomes(&federation), ["completed: it no longer improved"]);
 }
 
-/// The nodes crash during an evaluation, after the charge. That attempt stays charged once, the retry needs a new
-/// attempt number, and the evaluation history contains only the certified result.
+/// The nodes crash during an evaluation, after charging the attempt to their privacy budgets. That attempt stays
+/// charged once, the retry needs a new attempt number, and the evaluation history contains only the certified result.
 #[test]
 fn crash_during_evaluation_charges_each_attempt_exactly_once() {
     let mut federation = early_stopping_federation(JOB);

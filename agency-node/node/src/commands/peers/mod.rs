@@ -142,7 +142,7 @@ async fn pin(
         match known.insert(agency.clone(), fingerprint.clone()) {
             Some(pinned) if pinned != *fingerprint => bail!(
                 "{agency} is pinned to {pinned}, not {fingerprint}. If its key was replaced and that agency itself \
-                 confirms it: `agency-node peers remove {agency}`, then add it again"
+                 confirms the change, run `agency-node peers remove {agency}`, then pin the new key"
             ),
             _ => {}
         }

@@ -20,7 +20,7 @@ use crate::values::objects::{Objects, random_name};
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The remedy appended to every refusal.
-const REMEDY: &str = "Correct `objects` under [store], or mount its folder. `aggregator store copy` moves a state to other settings. If \
+const REMEDY: &str = "Correct `objects` under [store], or mount its folder. `aggregator store copy` copies the state to another store. If \
  the objects are permanently lost, `aggregator store adopt` continues without them";
 
 /// How the configured object store relates to the state.
@@ -71,7 +71,8 @@ impl Store {
         }
     }
 
-    /// Verifies the object store and binds it to the state, if the state has none yet. Every write calls this first.
+    /// Verifies the object store and binds it to the state, if no object store is bound yet. Every write calls this
+    /// first.
     ///
     /// # Errors
     /// Fails if the object store does not belong to the state or is unreachable, or on a database error.
@@ -167,7 +168,7 @@ impl Store {
             });
         };
         if !objects.has_marker(&marker).await? {
-            let reason = format!("its marker file is missing; it was last seen in {location}");
+            let reason = format!("its marker file is missing; the state's objects were last kept in {location}");
             return Ok(BindingStatus::Foreign(reason));
         }
         if location != objects.location()
@@ -226,7 +227,8 @@ impl Store {
     }
 }
 
-/// Writes a new marker file. Returns the marker and a statement that records it, unless the state already has a marker.
+/// Writes a new marker file. Returns the marker and an SQL statement that records it. The statement does nothing if the
+/// state already has a marker.
 pub(crate) async fn new_binding(objects: &Objects) -> Result<(String, Query), StoreError> {
     let marker = random_name()?;
     objects.put_marker(&marker).await?;

@@ -8,8 +8,8 @@ use super::*;
 use crate::testing::on_sqlite_and_postgres;
 use crate::{BucketAccess, Commit, Credentials};
 
-/// Returns a bucket that accepts all writes and lists nothing, and a channel that yields a status sender for each
-/// deletion.
+/// Returns a bucket that accepts all writes and lists nothing, and a channel that yields one sender for each DELETE
+/// request. The request waits until the test sends the response's HTTP status through that sender.
 async fn mock_bucket() -> (Objects, mpsc::Receiver<oneshot::Sender<u16>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = Some(format!("http://{}", listener.local_addr().unwrap()));

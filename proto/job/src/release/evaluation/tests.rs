@@ -11,7 +11,7 @@ use crate::spec::JobSpec;
 const PERIODIC_EVALUATION: &str = "\n[evaluation]\nholdout = 0.25\nbins = 4\nevery = 4\nkeep = \"best\"\n\
     noise_multiplier = 10.0\n[evaluation.stopping]\nmetric = \"accuracy\"\npatience = 1\nmin_improvement = 0.01\n";
 
-/// Manifest version 1 uses exactly the number of bins that the job specifies.
+/// Creates a job with manifest version 1, because that version uses exactly the number of bins that the job specifies.
 fn version_1_job(text: &str) -> Job {
     Job::new(Manifest { version: 1, ..crate::plan::tests::manifest(text) }).unwrap()
 }
@@ -29,7 +29,8 @@ fn sum(job: &Job, correct: i64) -> Vec<i64> {
     records.iter().map(|v| (*v as f64 * scale) as i64).collect()
 }
 
-/// Runs the job with these evaluation results. Every training round changes the parameters.
+/// Runs the job. `correct_counts` gives, for each evaluation, how many of 1000 records are classified correctly. Every
+/// training round changes the parameters.
 fn run(job: &Job, correct_counts: &[i64]) -> ModelState {
     let (plan, mut state) = (job.plan(), job.initial_state());
     let mut correct_counts = correct_counts.iter();
@@ -199,6 +200,7 @@ fn evaluation_counts_persons_once_only_with_a_large_holdout() {
         "{text}\n[evaluation]\nnoise_multiplier = 10.0\nholdout = 0.2\n"
     ))
     .unwrap();
+    // Whether evaluation counts each person once, as the mean of that person's records. `records` is per agency.
     let once = |spec: &JobSpec, records, version| {
         let version = crate::Version::new(version).unwrap();
         let plan = Plan::derive(spec, &[records; 5], version, false, [0; 32]).unwrap();

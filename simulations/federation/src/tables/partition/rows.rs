@@ -1,6 +1,6 @@
 //! The partition key of each row, and the grouping of rows by person.
 //!
-//! One number is stored per row, and each distinct text once.
+//! Each distinct key text is stored once and numbered. A row stores only the number of its key.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -31,7 +31,7 @@ impl Rows {
         self.key_by_row.push(key);
     }
 
-    /// Sets the person of the last row. A row without a person forms its own unit.
+    /// Sets the person of the last row. A row without a person counts as a separate person.
     pub(super) fn set_person(&mut self, person: Option<&[u8]>) {
         let row = self.key_by_row.len().saturating_sub(1) as u32;
         let known = person.and_then(|person| self.person_by_id.get(person).copied());

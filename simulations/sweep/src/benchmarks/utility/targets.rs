@@ -23,8 +23,8 @@ impl Target {
     }
 }
 
-/// The contents of `targets.toml`. A rule requires the mean of the metric `figure` in the run named `of` to be at least
-/// `margin`, plus the mean in the run named `above` if one is given.
+/// The contents of `targets.toml`. A rule requires `mean(of) >= mean(above) + margin`, or `mean(of) >= margin` without
+/// `above`. Here `mean(name)` is the mean of the metric `figure` for the run with that name.
 #[derive(Debug, Deserialize)]
 struct Rules {
     targets: Vec<Rule>,
