@@ -79,7 +79,9 @@ pub enum DpError {
     #[error("the operating system's random generator failed: {0}; release nothing and retry")]
     Randomness(String),
     /// A stated value differs from the one derived from its parameters.
-    #[error("{field} is stated as {stated} but its parameters give {derived}: do not trust the stated value")]
+    #[error(
+        "{field} is stated as {stated} but its parameters give {derived}: do not trust the stated value"
+    )]
     Mismatch {
         /// Name of the field.
         field: String,
