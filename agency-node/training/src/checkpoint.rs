@@ -75,7 +75,7 @@ impl Shard {
         file.read_exact(&mut length).map_err(|e| not_safetensors(e.to_string()))?;
         let length = u64::from_le_bytes(length);
         if length > MAX_HEADER_BYTES {
-            return Err(not_safetensors("no header".to_owned()));
+            return Err(not_safetensors("the declared header is too large".to_owned()));
         }
         let mut header = vec![0; length as usize];
         file.read_exact(&mut header).map_err(|e| not_safetensors(e.to_string()))?;

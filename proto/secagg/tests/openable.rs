@@ -37,7 +37,7 @@ fn cohort_must_have_enough_share_holders_for_every_node() {
         ServerRound::open(&cluster.server, &cluster.facts, view.clone(), remaining.clone());
     let fault = refusal.map(drop).unwrap_err();
     assert!(matches!(fault, Fault::Misuse { .. }), "{fault}");
-    let expected_text = "a cohort in which a node has too few holders of its shares";
+    let expected_text = "a node has too few holders of its shares in the cohort";
     assert!(fault.to_string().contains(expected_text), "{fault}");
     // The openable subset: every member has enough share holders within it, and no other node could be added.
     let openable = cluster.facts.openable(&cluster.roster, &remaining);

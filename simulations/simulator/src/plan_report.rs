@@ -233,7 +233,7 @@ impl PlanReport {
             ("model parameters", self.parameters.to_string()),
             ("personalised parameters", personal.unwrap_or_default()),
             ("secure rounds", self.rounds.to_string()),
-            ("attempts charged in advance", self.attempts.to_string()),
+            ("attempts reserved in budget", self.attempts.to_string()),
             ("evaluation rounds", evaluations.unwrap_or_default()),
             ("records per round, on average", format!("{:.0}", self.batch)),
             ("vector per agency and round", format!("{bytes} bytes in {chunks} chunk{plural}")),
@@ -261,11 +261,13 @@ impl PlanReport {
             return section.warn(["mode \"none\": NO differential privacy"]);
         }
         let row = |line: &AdversaryReport| {
-            let epsilon = line.epsilon.map_or("none stated".to_owned(), |e| format!("{e:.3}"));
+            let epsilon = line.epsilon.map_or("no guarantee".to_owned(), |e| format!("{e:.3}"));
             [epsilon, line.honest_shares.to_string(), line.adversary.description().to_owned()]
         };
-        let table =
-            Table::new_text("Epsilon by adversary", ["epsilon", "noise shares", "adversary"]);
+        let table = Table::new_text(
+            "Epsilon by adversary",
+            ["epsilon", "unknown noise shares", "adversary"],
+        );
         section
             .paragraph(format!("epsilon of the whole job at delta {:e}", self.delta))
             .table(Table { numeric_columns: 0..2, ..table.rows(self.epsilon.iter().map(row)) })

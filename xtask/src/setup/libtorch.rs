@@ -47,7 +47,7 @@ pub fn find(repo: &Repo) -> Result<Installation> {
     )
 }
 
-/// Makes libtorch if it is missing and points the repository's link at it.
+/// Assembles libtorch if it is missing and points the repository's link at it.
 pub fn ensure(repo: &Repo, found: Installation) -> Result<()> {
     let home = match found {
         Installation::Own(path) => {

@@ -171,8 +171,8 @@ const FOLDER_ADVICE: &str = "it is a folder without Parquet files: use --format 
 /// Opens a file or folder. A folder of Parquet files is one table.
 ///
 /// # Errors
-/// [`DataError::Io`], [`DataError::Empty`] (no header), [`DataError::Malformed`] (no Parquet file) or
-/// [`DataError::Mapping`] (no image size is declared). None of them depends on a cell.
+/// [`DataError::Io`], [`DataError::Empty`] (no header), [`DataError::Malformed`] (such as an invalid Parquet file, or a
+/// folder without Parquet files) or [`DataError::Mapping`] (no image size is declared). None of them depends on a cell.
 pub fn open(path: &Path, options: ReadOptions) -> Result<Box<dyn Table>, DataError> {
     let (types, zone) = (options.types.clone(), options.zone.clone());
     let table: Result<Box<dyn Table>, DataError> = match (options.format, options.shape) {

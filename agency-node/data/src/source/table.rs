@@ -117,10 +117,11 @@ pub struct Structure {
 /// Codes of one column that its code table does not list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnmappedCodes {
-    /// The column, as the job calls it.
+    /// The column's name after mapping, which jobs use.
     pub column: String,
     /// Number of cells with an unlisted code.
     pub cells: u64,
-    /// The recorded codes and their frequencies.
+    /// The first 200 distinct unlisted codes, each with its number of cells. Empty unless the table was read with
+    /// `recording_unlisted_codes`.
     pub codes: Vec<(String, u64)>,
 }

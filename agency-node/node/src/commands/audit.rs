@@ -29,7 +29,7 @@ pub enum Audit {
         /// Verify this export instead of the node's own log.
         #[arg(value_name = "AUDIT.jsonl")]
         file: Option<PathBuf>,
-        /// The agency's signing key, hex: for an auditor who has no data directory.
+        /// The agency's public signing key in hex, for an auditor who has no data directory.
         #[arg(long, value_name = "HEX", requires = "file")]
         key: Option<String>,
         /// Also check that the log contains this previously printed head (its length and last hash at that time).

@@ -204,7 +204,8 @@ async fn restore(
     println!("{} is as it was when the backup was made", path.display());
     println!("  made by version {} at {}", contents.software, contents.date());
     println!(
-        "  repeat any later registrations, withdrawals, key pins and decisions (`dataset`, `peers`, `steward`, `study`)"
+        "  repeat any registrations, withdrawals, key pins and decisions made after the backup (`dataset`, `peers`, \
+         `steward`, `study`)"
     );
     if let Some(missing_entries_error) = missing_entries_error {
         println!("the node does not start yet: {missing_entries_error}");

@@ -27,7 +27,7 @@ pub enum Enrol {
 /// List the enrolled agencies, or revoke one.
 #[derive(Debug, Subcommand)]
 pub enum Node {
-    /// List the agencies with the fingerprints of their signing keys and their newest certificates.
+    /// List each agency with its signing key's fingerprint, and its newest certificate's serial number and expiry.
     List,
     /// Revoke an agency with all its certificates and unused tokens, and close its connections. A new token lets it
     /// enrol again.
@@ -85,7 +85,7 @@ pub(crate) async fn revoke(target: &TargetArgs, revocation: Revoke) -> anyhow::R
         Revoke::Certificate(serial) => format!("certificate {serial}"),
     };
     let RevocationReply { certificates, notes } = target.open().await?.revoke(revocation).await?;
-    println!("{name} is revoked; certificates refused from now on: {certificates}");
+    println!("{name} is revoked; number of certificates revoked: {certificates}");
     notes.iter().for_each(|note| println_hint!("{note}"));
     Ok(())
 }

@@ -99,8 +99,8 @@ pub fn cluster_warnings(processes: &[Process]) -> Vec<String> {
         }
         if *release_key != oldest.release_key {
             warnings.push(format!(
-                "{name} and {oldest_name} differ in release-key.pem: give both processes the key whose fingerprint \
-                 was published"
+                "{name} and {oldest_name} have different keys in release-key.pem: give both processes the key whose \
+                 fingerprint was published"
             ));
         }
     }

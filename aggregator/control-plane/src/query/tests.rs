@@ -424,7 +424,7 @@ fn study_query_goes_only_to_approving_agencies() {
 }
 
 #[test]
-fn study_related_refusal_does_not_lead_to_reuse() {
+fn answer_without_an_agency_is_not_reused_if_its_refusal_was_about_a_study() {
     let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
     for (code, expected) in [("policy-terms", "catalogue show"), ("unknown-study", "access status")]
     {

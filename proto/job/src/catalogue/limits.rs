@@ -192,7 +192,7 @@ impl Limits {
                 "min_corrupt_fraction"
             };
             let text = format!(
-                "the job allows for {} colluding agencies, and at least {colluders} are required: raise \
+                "the job tolerates {} colluding agencies, but must tolerate at least {colluders}: raise \
                  secure_aggregation.corrupt_fraction",
                 thresholds.corrupt
             );

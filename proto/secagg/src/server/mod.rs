@@ -62,7 +62,7 @@ impl ServerRound {
         let graph = Arc::new(Graph::new(&roster.thresholds, &epoch.coin));
         if graph.openable_subset(cohort.clone(), roster.thresholds.shamir_t) != cohort {
             return Err(Fault::misuse(
-                "a cohort in which a node has too few holders of its shares; see EpochFacts::openable",
+                "a node has too few holders of its shares in the cohort; see EpochFacts::openable",
             ));
         }
         if view.vector_len == 0 {

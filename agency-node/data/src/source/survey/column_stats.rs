@@ -179,7 +179,8 @@ impl ColumnStats {
             UnresolvedSetting::Type => (
                 Setting::Type,
                 "its cells may be numbers (5.0 equals 5) or codes (5.0 differs from 5)",
-                "decimal = \".\"  # for codes, keep the section without this line".to_owned(),
+                "decimal = \".\"  # for codes, delete this line but keep the section header"
+                    .to_owned(),
             ),
         };
         let (asks_for_setting, problem) = match unresolved {

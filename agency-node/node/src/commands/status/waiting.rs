@@ -109,7 +109,7 @@ fn describe_start(context: &CommandContext, approval_text: &str) -> String {
     let next = hours::next_opening(windows, now).and_then(|next| next.format(&Rfc3339).ok());
     format!(
         "{approval_text}; the policy's permitted hours begin at {}",
-        next.as_deref().unwrap_or("no time")
+        next.as_deref().unwrap_or("an unknown time")
     )
 }
 

@@ -164,7 +164,7 @@ pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
     let label_problem = if job.data.label.is_number() {
         "compares positive predictions, which a numeric or count label does not have: needs a label of two values"
     } else {
-        "needs a label of two values, and no time to an event"
+        "needs a label of two values, and does not support time-to-event labels"
     };
     if let Some(fairness) = &job.fairness {
         mistakes.require(binary, "fairness", label_problem);

@@ -56,7 +56,7 @@ impl Graph {
         }
         let output = scope.values.last().filter(|_| !self.steps.is_empty());
         if output.is_none_or(|output| output.embedding_rows.is_some()) {
-            let problem = "the last step must compute the output, but there is no such step";
+            let problem = "the network has no steps, or its last step outputs embedding indices";
             return Err(SpecError::new("model.steps", problem));
         }
         self.check_uses()?;

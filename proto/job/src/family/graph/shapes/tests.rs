@@ -466,7 +466,7 @@ fn embedding_indices_allow_lookup_but_no_arithmetic() {
     );
     check_rejection(
         json!([{ "op": "slice", "x": 0, "dim": 1, "from": 0, "to": 1 }]),
-        "no such step",
+        "outputs embedding indices",
     );
     let weight = json!([{ "op": "embedding", "x": 0, "weight": "w" }]);
     let problem = infer_shapes(weight, &[("w", &[8])]).unwrap_err();
@@ -490,7 +490,7 @@ fn forward_references_and_unused_parts_are_rejected() {
         "step 2 (map): the network's output does not depend on this step: remove the step"
     );
     let (_, problem) = shape_error(json!([]), &[]);
-    assert!(problem.contains("there is no such step"), "{problem}");
+    assert!(problem.contains("the network has no steps"), "{problem}");
     let (field, problem) = shape_error(json!([relu(0)]), &[("w", &[3])]);
     assert_eq!((&*field, &*problem), ("model.tensors", "\"w\": no step reads it: leave it out"));
     let (field, problem) = shape_error(json!([relu(0)]), &[("w", &[3, 0])]);
