@@ -149,8 +149,8 @@ impl DataDir {
     pub async fn storage(&self) -> anyhow::Result<Storage> {
         anyhow::ensure!(
             !self.0.join(RESTORE_PENDING_FILE).exists(),
-            "`backup restore` did not finish in {}: move node.db away and restore again. If the newest node.db and \
-             book.head are already in that directory, remove {RESTORE_PENDING_FILE} from it instead",
+            "`backup restore` did not finish in {}: move node.db away and restore again. If you have instead \
+             put the original node's newest node.db and book.head there yourself, remove {RESTORE_PENDING_FILE}",
             self.0.display()
         );
         let storage = self.storage_unchecked().await?;

@@ -107,13 +107,8 @@ impl Storage {
         let (reason, by) = (reason.to_owned(), by.to_owned());
         let gap = Event::RecordGap { lost: lost.clone(), reason, by };
         appender.append(&mut transaction, at, &gap).await?;
-        // After a crash at any point below, the log must either be recovered or still appear truncated, so that the
-        // recovery can be repeated. If the gap event takes the position of the lost head, the committed log would
-        // instead contradict the old head file. In that case the new head file is written before the commit.
-        let new_head = log_head(&mut transaction).await?;
-        if new_head.length == lost.length {
-            self.audit_head.set(&new_head)?;
-        }
+        // The head file keeps the lost head until the gap event is committed. After an earlier failure or crash, the
+        // loss therefore stays visible and the recovery can be repeated.
         transaction.commit().await?;
         appender.finish(Flush::Now)?;
         Ok(lost)
