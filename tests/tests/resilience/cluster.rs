@@ -137,7 +137,7 @@ fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
     let third_process = &cluster.federation.aggregator;
     fs::remove_file(third_process.dir().join("release-key.pem")).unwrap();
     call(&mut third_process.command(&["serve"]))
-        .refused(&["release-key.pem is missing", "copy it"]);
+        .refused(&["release-key.pem is missing", "copy the key file"]);
     cluster.federation.stop().unwrap();
 }
 

@@ -243,7 +243,7 @@ async fn query_brief_shows_the_query_and_its_budget_share() {
         "Epsilon per record",
         "This query takes up to ",
         "(up to 3 attempts)",
-        "THE POLICY REFUSES IT: policy-operation: operation query",
+        "THE POLICY REFUSES THE JOB: policy-operation: operation query",
     ] {
         assert!(text.contains(expected_text), "{expected_text:?} is not in\n{text}");
     }

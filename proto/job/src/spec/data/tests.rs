@@ -284,7 +284,7 @@ fn time_to_event_label_needs_a_separate_duration_column() {
         ("\"months\"", "\"y\"", "the label's own column"),
         ("\"months\"", "\"x\"", "x is the duration"),
         ("\"months\"", "\" months\"", "blanks around"),
-        ("positive = \"1\", negative = \"0\"", "classes = [\"a\", \"b\"]", "positive and negative"),
+        ("positive = \"1\", negative = \"0\"", "classes = [\"a\", \"b\"]", "needs a binary label"),
     ] {
         let error = parse(&text.replace(from, to)).unwrap_err();
         assert!(error.contains(message), "{to}: {error}");

@@ -146,7 +146,7 @@ async fn study_brief_is_complete_and_job_brief_names_the_study() {
         "answers to queries",
         "all its jobs together, at most  20",
         "left for all jobs               20.000 of 20",
-        "until 2099-12-31",
+        "until the end of 2099-12-31",
         "general research use  fits",
         "none: neither the study nor a card of the dataset names any",
     ] {
