@@ -93,12 +93,18 @@ mod tests {
         let guide = include_str!("../../../../docs/central/jobs.md");
         let (default_optimiser, adam) =
             (bytes_per_parameter("", 4), bytes_per_parameter("optimiser = \"adam\"", 4));
-        let text =
-            format!("| memory at a restart | {} bytes ({} with Adam", default_optimiser.0, adam.0);
+        let text = format!(
+            "| memory at a restart | {} bytes ({} in total with Adam",
+            default_optimiser.0, adam.0
+        );
         assert!(guide.contains(&text), "{text}");
         // The guide's disk figure includes 8 bytes for two copies of the sum on its way into the database. It lists
         // the 4 bytes per upload separately.
-        let text = format!("| disk | {} bytes ({} with Adam", default_optimiser.1 + 8, adam.1 + 8);
+        let text = format!(
+            "| disk | {} bytes ({} in total with Adam",
+            default_optimiser.1 + 8,
+            adam.1 + 8
+        );
         assert!(guide.contains(&text), "{text}");
         assert_eq!(
             bytes_per_parameter("", 12),

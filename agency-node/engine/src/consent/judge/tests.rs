@@ -471,7 +471,7 @@ fn unpublished_columns_need_a_stewards_approval_of_the_job() {
                 if covers {
                     assert!(matches!(reviewed.verdict(), Verdict::Granted(_)))
                 } else {
-                    assert!(reviewed.pending_reason().contains("since jane approved the job"))
+                    assert!(reviewed.pending_reason().contains("after jane approved the job"))
                 }
             }
         }
