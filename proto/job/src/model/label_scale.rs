@@ -251,7 +251,7 @@ impl LabelScale {
     }
 
     /// Converts a model output to the label's original unit: a number within its bounds, or the expected count for the
-    /// exposure (1 by default). Returns NaN if a numeric label's output is NaN.
+    /// exposure (1 by default). Returns NaN if the output is NaN.
     #[must_use]
     pub fn prediction(&self, output: f32, exposure: Option<f64>) -> f64 {
         let output = f64::from(output);
@@ -259,7 +259,9 @@ impl LabelScale {
             LabelRange::Number { min, max } => (self.mean + output * self.unit).clamp(min, max),
             LabelRange::Count { max, exposed } => {
                 let exposure = exposed.then(|| exposure.unwrap_or(1.0).ln());
-                ((output + self.offset(exposure)).exp() * self.unit).min(max)
+                let expected = (output + self.offset(exposure)).exp() * self.unit;
+                // `f64::min` would turn NaN into the bound, and so hide that training has diverged.
+                if expected > max { max } else { expected }
             }
         }
     }
@@ -320,6 +322,7 @@ mod tests {
         let norm = norm(&[0.05, month], &[20.0, 9.0]);
         let scale = range.scale(&norm);
         assert!((scale.mean - 2.0).abs() < 1e-6 && (scale.unit - 8.0).abs() < 1e-6);
+        assert!(scale.prediction(f32::NAN, Some(30.0)).is_nan());
         let ten_months = LabelRange::scaled_exposure(300.0).unwrap();
         let found = training_targets(range, &norm, &[0.1, ten_months]);
         assert!((found[0] - 0.5).abs() < 1e-6 && (found[1] - 2.5_f32.ln()).abs() < 1e-4);
