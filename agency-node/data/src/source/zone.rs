@@ -28,9 +28,11 @@ impl Zone {
         }
         let zone = match Moment::parse_instant(&format!("2000-01-01T00:00{name}")) {
             Some((_, Some(offset))) => TimeZone::fixed(offset).ok(),
-            // Accept only names from the time zone database. POSIX rules contain digits and are rejected.
-            _ if name.bytes().all(|b| b.is_ascii_alphabetic() || b"/_+-".contains(&b)) => {
-                TimeZone::from_posix_tz(name).ok()
+            _ if name == "localtime" => TimeZone::local().ok(),
+            // The colon selects a file of the time zone database. Without it, `UTC+2` would be read as a POSIX rule,
+            // which means two hours behind UTC.
+            _ if name.bytes().all(|b| b.is_ascii_alphanumeric() || b"/_+-".contains(&b)) => {
+                TimeZone::from_posix_tz(&format!(":{name}")).ok()
             }
             _ => None,
         };
@@ -168,6 +170,7 @@ mod tests {
         assert_eq!(localised_in("-05:00"), ["2024-07-01T07:00:00"; 7]);
         if std::path::Path::new("/usr/share/zoneinfo/America/New_York").exists() {
             assert_eq!(localised_in("America/New_York"), ["2024-07-01T08:00:00"; 7]);
+            assert_eq!(localised_in("Etc/GMT+5"), ["2024-07-01T07:00:00"; 7]);
             let winter = Zone::new("America/New_York").unwrap().localised(b"2024-01-01T12:00:00Z");
             assert_eq!(winter.as_deref(), Some("2024-01-01T07:00:00"));
         }
@@ -179,7 +182,7 @@ mod tests {
         for text in ["2024-07-01T12:00:00", "2024-07-01", "2024-xx-01T12:00:00Z", "a-b", ""] {
             assert_eq!(zone.localised(text.as_bytes()), None, "{text}");
         }
-        for name in ["Berlin", "../passwd", "", "+2", "EST5EDT,M3.2.0,M11.1.0"] {
+        for name in ["Berlin", "../passwd", "", "+2", "UTC+2", "GMT-5", "EST5EDT,M3.2.0,M11.1.0"] {
             assert!(Zone::new(name).unwrap_err().contains("America/New_York"), "{name}");
         }
     }
