@@ -1,7 +1,7 @@
 //! Dates and times of SAS, Stata and SPSS. They are stored as numbers, and only the display format determines the unit.
 
 use tributary_data::source::signature::StatisticalFormat;
-use tributary_value::calendar::{CivilDate, SECONDS_PER_DAY};
+use tributary_value::calendar::{CivilDate, Moment, SECONDS_PER_DAY};
 
 use crate::cells::{Cells, Type};
 
@@ -167,16 +167,27 @@ fn without_leap_seconds(millis: i64) -> i64 {
     })
 }
 
-/// Formats a duration as `hh:mm:ss`. The hours may exceed 23.
+/// Formats milliseconds since 1970-01-01 in ISO 8601, with a fraction of a second if there is one.
+pub(crate) fn timestamp_text(millis: i64) -> String {
+    let whole_seconds = Moment::from_seconds(millis.div_euclid(1000));
+    format!("{whole_seconds}{}", fraction_text(millis.rem_euclid(1000)))
+}
+
+/// Formats 1 to 999 milliseconds as a decimal fraction such as `.050`, and 0 as an empty string.
+fn fraction_text(millis: i64) -> String {
+    if millis == 0 { String::new() } else { format!(".{millis:03}") }
+}
+
+/// Formats a duration as `hh:mm:ss`, with a fraction of a second if there is one. The hours may exceed 23.
 fn clock_text(millis: i64) -> String {
     let (sign, seconds) = (if millis < 0 { "-" } else { "" }, millis.unsigned_abs() / 1000);
-    format!("{sign}{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60)
+    let fraction = fraction_text((millis % 1000).abs());
+    format!("{sign}{:02}:{:02}:{:02}{fraction}", seconds / 3600, seconds / 60 % 60, seconds % 60)
 }
 
 #[cfg(test)]
 mod tests {
     use StatisticalFormat::{SasDataSet as Sas, Spss, Stata};
-    use tributary_value::calendar::Moment;
 
     use super::*;
 
@@ -200,13 +211,23 @@ mod tests {
             (Stata, "%tC", 1_893_456_027_000.0, "2020-01-01T00:00:00"),
         ] {
             let millis = Temporal::from_format(file, format).unwrap().millis(number).unwrap();
-            assert_eq!(Moment::from_seconds(millis / 1000).to_string(), expected, "{format}");
+            assert_eq!(timestamp_text(millis), expected, "{format}");
         }
         for (file, format) in
             [(Sas, "BEST12"), (Sas, "DAYFMT"), (Spss, "F8.2"), (Stata, "%ty"), (Stata, "%9.0g")]
         {
             assert_eq!(Temporal::from_format(file, format), None, "{format}");
         }
+    }
+
+    #[test]
+    fn milliseconds_are_kept_in_text_that_nodes_can_parse() {
+        for (millis, text) in [(1050, "1970-01-01T00:00:01.050"), (-1, "1969-12-31T23:59:59.999")] {
+            assert_eq!(timestamp_text(millis), text);
+            assert_eq!(Moment::parse(text), Some(Moment::from_seconds(millis.div_euclid(1000))));
+        }
+        assert_eq!([61_250, -500].map(clock_text), ["00:01:01.250", "-00:00:00.500"]);
+        assert_eq!(tributary_value::calendar::parse_time_of_day("00:01:01.250"), Some(61));
     }
 
     #[test]

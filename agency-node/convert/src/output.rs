@@ -21,6 +21,7 @@ use tributary_value::calendar::Moment;
 
 use crate::cells::{Cells, Type};
 use crate::column::Column;
+use crate::dates::timestamp_text;
 use crate::{ConvertError, Options, temporary_beside};
 
 /// The file being written.
@@ -188,9 +189,7 @@ fn csv_cell(cells: &Cells, row: usize) -> Option<String> {
         Cells::Dates(cells) => {
             cells.get(row)?.map(|days| Moment { days: days.into(), seconds: None }.to_string())
         }
-        Cells::Timestamps(cells) => {
-            cells.get(row)?.map(|millis| Moment::from_seconds(millis.div_euclid(1000)).to_string())
-        }
+        Cells::Timestamps(cells) => cells.get(row)?.map(timestamp_text),
     };
     Some(text.unwrap_or_default())
 }
