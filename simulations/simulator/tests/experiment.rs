@@ -111,6 +111,32 @@ fn each_cell_is_trained_once_and_is_independent_of_parallelism() {
 }
 
 #[test]
+fn changing_sites_replaces_cached_results() {
+    let dir = tempfile::tempdir().unwrap();
+    let rows = (0..60).map(|row| format!("{},1,0,{},{}\n", row % 2, row % 3, row % 2));
+    let table = format!("x1,x2,x3,x4,y\n{}", rows.collect::<String>());
+    let data = dir.path().join("tables");
+    for agency in ["north", "east", "south", "west", "isle"] {
+        std::fs::create_dir_all(data.join(agency)).unwrap();
+        for file in ["train.csv", "test.csv"] {
+            std::fs::write(data.join(agency).join(file), &table).unwrap();
+        }
+    }
+    std::fs::write(data.join("test.csv"), &table).unwrap();
+    let job = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy-job.toml");
+    let options = options(dir.path(), "", 1);
+    for (sites, expected_agencies) in [(false, 0), (true, 5), (false, 0)] {
+        let scenario = format!(
+            "job = {job:?}\ndata = {data:?}\nseeds = 1\nsites = {sites}\n[[vary]]\nmode = \"none\"\nrounds = 2"
+        );
+        std::fs::write(&options.file, scenario).unwrap();
+        experiment::run(&options, TrainerKind::Reference, &|_| ()).unwrap();
+        let agencies = runs(dir.path())[0]["sites"].as_object().map_or(0, serde_json::Map::len);
+        assert_eq!(agencies, expected_agencies, "sites = {sites}");
+    }
+}
+
+#[test]
 fn the_example_runs() {
     let dir = tempfile::tempdir().unwrap();
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sweep/toy.toml");

@@ -71,17 +71,19 @@ impl ResultCache {
     /// Loads cached cells and trains the others, `jobs` at a time. A failed cell does not stop the rest. Returns the
     /// results in cell order, and an error that summarises any failures.
     ///
-    /// `cells` holds each cell's name and key. `train` receives a cell's index, and `on_cells_done` is called after
-    /// each finished cell.
+    /// `cells` holds each cell's name and key. `is_reusable` and `train` receive a cell's index; a cached result that
+    /// is not reusable is replaced. `on_cells_done` is called after each finished cell.
     pub fn run<T: Serialize + DeserializeOwned + Send>(
         &self,
         cells: &[(&str, String)],
         jobs: NonZeroUsize,
         (on_status, on_cells_done): (ProgressCallback<'_>, &(dyn Fn(CellsDone) + Sync)),
+        is_reusable: impl Fn(usize, &T) -> bool,
         train: impl Fn(usize, ProgressCallback<'_>) -> Result<T, SimulationError> + Sync,
     ) -> (Vec<T>, Option<SimulationError>) {
-        let find_cached =
-            |(index, (name, key)): (usize, &(&str, String))| Some((index, self.find(name, key)?));
+        let find_cached = |(index, (name, key)): (usize, &(&str, String))| {
+            Some((index, self.find(name, key).filter(|result| is_reusable(index, result))?))
+        };
         let mut results: BTreeMap<usize, T> =
             cells.iter().enumerate().filter_map(find_cached).collect();
         let outstanding: Vec<usize> =

@@ -52,7 +52,7 @@ impl<'a> Runner<'a> {
         Ok(Self { sweep, written, cache: ResultCache::new(written.root())?, trainer })
     }
 
-    /// Returns a cell's cache key, a hash of all inputs of its result.
+    /// Returns a cell's cache key, a hash of the inputs of its result.
     pub fn key(&self, sweep_cell: &SweepCell) -> Result<String, SimulationError> {
         let (SweepCell { cell, conditions, .. }, sweep) = (sweep_cell, &self.sweep.name);
         let name = match (cell.method, cell.passes, self.sweep.experiment.comparisons) {
@@ -93,7 +93,17 @@ impl<'a> Runner<'a> {
 
     /// Returns a cell's cached result, if any.
     pub fn cached_run(&self, sweep_cell: &SweepCell) -> Result<Option<Run>, SimulationError> {
-        Ok(self.cache.find(&sweep_cell.cell.name, &self.key(sweep_cell)?))
+        let run = self.cache.find(&sweep_cell.cell.name, &self.key(sweep_cell)?);
+        Ok(run.filter(|run| self.matches_sites_setting(sweep_cell, run)))
+    }
+
+    /// Whether a cached run has per-agency results exactly if the sweep asks for them. `sites` is not part of the cache
+    /// key, because adding it would invalidate the results that earlier releases cached.
+    fn matches_sites_setting(&self, sweep_cell: &SweepCell, run: &Run) -> bool {
+        let expects_sites =
+            self.sweep.experiment.sites && !sweep_cell.cell.job.data.has_numeric_predictions();
+        let has_sites = !run.sites.is_empty();
+        has_sites == expects_sites
     }
 
     /// Calls `train` for each cell without a cached result, `jobs` at a time. The first of the `listeners` receives
@@ -109,7 +119,8 @@ impl<'a> Runner<'a> {
             .iter()
             .map(|sweep_cell| self.key(sweep_cell).map(|key| (sweep_cell.cell.name.as_str(), key)));
         let keys = keys.collect::<Result<Vec<_>, _>>()?;
-        Ok(self.cache.run(&keys, jobs, listeners, |at, on_status| {
+        let is_reusable = |at: usize, run: &Run| self.matches_sites_setting(cells[at], run);
+        Ok(self.cache.run(&keys, jobs, listeners, is_reusable, |at, on_status| {
             let (sweep_cell, started) = (cells[at], Instant::now());
             let mut run = Run::from_cell(&self.sweep.name, &sweep_cell.cell, &keys[at].1);
             let trained = train(sweep_cell, &mut run, on_status);
