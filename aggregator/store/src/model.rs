@@ -340,6 +340,14 @@ pub enum StoreError {
     /// A stored value is not what this software writes.
     #[error("state database: corrupt value in {0}")]
     Corrupt(&'static str),
+    /// Another connection prevented the checkpoint that makes a copied SQLite file self-contained.
+    #[error(
+        "another process is using the copy of the state database: stop that process and try again"
+    )]
+    CopyInUse,
+    /// The random number generator failed.
+    #[error("the operating system's random number generator failed")]
+    Randomness,
     /// A large value cannot be read from its scratch file. A retry would not help.
     #[error(
         "a round cannot be read from its scratch file in the data directory: {0}. Nothing was changed: check the \
@@ -383,6 +391,8 @@ impl StoreError {
             | Self::NotOwner(_)
             | Self::Duplicate(_)
             | Self::MemberRevoked(_)
+            | Self::CopyInUse
+            | Self::Randomness
             | Self::Corrupt(_) => FailureCause::Operation,
         }
     }

@@ -278,11 +278,7 @@ impl CopyEndpoint {
             self.tx.commit().await?;
             let checkpoint = query_scalar::<bool>("PRAGMA wal_checkpoint(TRUNCATE)");
             let is_busy = checkpoint.fetch_one(&self.store.pool).await?;
-            return if is_busy {
-                Err(StoreError::Corrupt("the copy that was made"))
-            } else {
-                Ok(())
-            };
+            return if is_busy { Err(StoreError::CopyInUse) } else { Ok(()) };
         }
         // Advance identity sequences past the copied values.
         let identity_columns = "SELECT CAST(table_name AS TEXT), CAST(column_name AS TEXT) FROM information_schema.columns

@@ -229,8 +229,7 @@ pub(crate) fn object_name(bytes: &[u8]) -> ObjectHash {
 /// objects.
 pub(crate) fn random_name() -> Result<String, StoreError> {
     let mut name = [0; 8];
-    aws_lc_rs::rand::fill(&mut name)
-        .map_err(|_| StoreError::Corrupt("the system's random numbers"))?;
+    aws_lc_rs::rand::fill(&mut name).map_err(|_| StoreError::Randomness)?;
     Ok(hex::encode(name))
 }
 
