@@ -96,10 +96,6 @@ fn up_to_c_agencies_ahead_sit_out_and_more_halt_the_job() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    f.run(ALL_EVENTS);
-    let mut f = Federation::new();
-    f.connect_all();
-    f.run_to_round(1);
     f.restart();
     f.connect_ahead(0, 4);
     (1..5).for_each(|i| f.connect(i));

@@ -113,7 +113,7 @@ mod tests {
         let wheel = wheel(dir.path(), &[("a", "A")]);
         let picks = [Pick::File("a", "a"), Pick::File("b", "b")];
         let error = unpack(&wheel, &picks, dir.path(), &ProgressBar::hidden()).unwrap_err();
-        assert!(error.to_string().contains('b'), "{error}");
+        assert!(error.to_string().contains(r#"File("b", "b")"#), "{error}");
     }
 
     #[test]
