@@ -25,14 +25,14 @@ pub enum Stop {
 }
 
 /// Tells the daemon how urgently it is to stop.
-pub type Stopping = watch::Receiver<Stop>;
+pub type ShutdownSignal = watch::Receiver<Stop>;
 
 /// Translates SIGTERM and Ctrl-C into [`Stop`]. The first signal sets [`Stop::Drain`]. A second signal, or the expiry
 /// of the `drain` timeout, sets [`Stop::Now`].
 ///
 /// # Errors
 /// Fails if the signal handlers cannot be installed.
-pub fn on_signals(drain: Duration) -> anyhow::Result<Stopping> {
+pub fn on_signals(drain: Duration) -> anyhow::Result<ShutdownSignal> {
     let (sender, stopping) = watch::channel(Stop::No);
     let mut signals = StopSignals::listen()?;
     tokio::spawn(async move {
@@ -53,12 +53,12 @@ pub fn on_signals(drain: Duration) -> anyhow::Result<Stopping> {
 }
 
 /// Returns once this node was asked to stop, however urgently.
-pub async fn stop_requested(stopping: &mut Stopping) {
+pub async fn stop_requested(stopping: &mut ShutdownSignal) {
     // A dropped sender also means that the process is exiting.
     let _ = stopping.wait_for(|stop| *stop >= Stop::Drain).await;
 }
 
 /// Returns once this node is to stop at once.
-pub async fn immediate_stop_requested(stopping: &mut Stopping) {
+pub async fn immediate_stop_requested(stopping: &mut ShutdownSignal) {
     let _ = stopping.wait_for(|stop| *stop == Stop::Now).await;
 }

@@ -14,7 +14,7 @@ use tributary_data::Assets;
 use tributary_job::spec::{DataSpec, ModelSpec, TokenizerSpec};
 use tributary_training::compute::Device;
 use tributary_training::remote::{
-    Library, PROGRAM, Process, Program, RemoteTrainer, SplitTrainer, TRANSFORMERS_PROGRAM,
+    Library, PROGRAM, ProcessPool, Program, RemoteTrainer, SplitTrainer, TRANSFORMERS_PROGRAM,
     TrainerStatus, transformers_program,
 };
 use tributary_training::trainers::{Machine, transformers};
@@ -117,7 +117,7 @@ impl Trainers {
             tracing::info!("{TRANSFORMERS_PROGRAM} trains this job {}", describe_runtime(&status));
             return Ok(Box::new(trainer));
         }
-        let process = Arc::new(Process::new(self.program.clone()));
+        let process = Arc::new(ProcessPool::new(self.program.clone()));
         let compute = &self.compute();
         // Image models and adapters need the trainer program only on a CUDA device.
         let uses_program = Cell::new(false);
@@ -179,7 +179,7 @@ impl Trainers {
         let types = policy.allowed_model_types();
         if !types.is_empty() && self.kind != TrainerKind::Reference {
             let runtime_text = if starts_python {
-                let status = Process::new(self.transformers()).ensure_running()?;
+                let status = ProcessPool::new(self.transformers()).ensure_running()?;
                 record_device(&self.data_dir, "transformers", &status);
                 describe_runtime(&status)
             } else {
@@ -195,7 +195,7 @@ impl Trainers {
             }
         }
         if !families.is_empty() {
-            let status = Process::new(self.program.clone()).ensure_running()?;
+            let status = ProcessPool::new(self.program.clone()).ensure_running()?;
             let families = families.join(", ");
             record_device(&self.data_dir, &families, &status);
             descriptions.push(format!("larger models {}: {families}", describe_runtime(&status)));

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use tributary_job::ParameterLayout;
 use tributary_job::family::{Cnn, ImageShape, ModelSpec};
 use tributary_torch::ImageTrainer;
-use tributary_training::remote::{Process, Program, RemoteTrainer};
+use tributary_training::remote::{ProcessPool, Program, RemoteTrainer};
 use tributary_training::{Batch, Compute, Rows, Trainer, TrainerError};
 
 const ROWS: usize = 4096;
@@ -23,7 +23,7 @@ const ROWS: usize = 4096;
 fn main() -> Result<(), TrainerError> {
     let image = ImageShape { height: 28, width: 28, channels: 1 };
     let model = Cnn { image, channels: vec![8], kernel: 3, pool: 2, microbatch: 128 };
-    let process = Arc::new(Process::new(Program {
+    let process = Arc::new(ProcessPool::new(Program {
         library: tributary_training::remote::Library::Libtorch,
         path: None,
         compute: Compute::default(),

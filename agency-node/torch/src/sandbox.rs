@@ -141,7 +141,7 @@ mod tests {
 
     /// Runs in its own thread, so that other tests are not restricted.
     #[test]
-    fn a_locked_thread_opens_base_models_and_nothing_else() {
+    fn sandboxed_thread_can_open_only_base_models() {
         let dir = tempfile::tempdir().unwrap();
         let (assets, outside) = (dir.path().join("assets"), dir.path().join("outside"));
         std::fs::create_dir(&assets).unwrap();

@@ -10,13 +10,13 @@ use std::thread;
 use std::time::Duration;
 
 use tributary_job::family::{Cnn, ImageShape, ModelSpec};
-use tributary_training::remote::{Process, Program, RemoteTrainer};
+use tributary_training::remote::{ProcessPool, Program, RemoteTrainer};
 use tributary_training::{Batch, Compute, Rows, Trainer, conformance};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_tributary-trainer");
 
-fn process(path: &Path) -> Arc<Process> {
-    Arc::new(Process::new(Program {
+fn process(path: &Path) -> Arc<ProcessPool> {
+    Arc::new(ProcessPool::new(Program {
         library: tributary_training::remote::Library::Libtorch,
         path: Some(path.to_owned()),
         compute: Compute::default(),

@@ -23,7 +23,7 @@ use tributary_model_files::export::write_model;
 use tributary_model_files::hugging_face::write_config;
 use tributary_training::compute::Precision;
 use tributary_training::remote::{
-    AdapterRequest, Library, Network, Process, Program, RemoteTrainer,
+    AdapterRequest, Library, Network, ProcessPool, Program, RemoteTrainer,
 };
 use tributary_training::trainers::{Footprint, transformers};
 use tributary_training::{Batch, ClippedSum, Compute, Rows, Trainer, TrainerError, conformance};
@@ -94,8 +94,8 @@ impl Fixture {
         }
     }
 
-    fn process(&self, compute: Compute) -> Arc<Process> {
-        Arc::new(Process::new(self.program(compute)))
+    fn process(&self, compute: Compute) -> Arc<ProcessPool> {
+        Arc::new(ProcessPool::new(self.program(compute)))
     }
 
     fn network(

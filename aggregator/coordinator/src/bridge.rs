@@ -146,7 +146,7 @@ impl Bridge {
                     let is_unreadable = detail == Some(RefusalDetail::DatasetUnreadable);
                     let refusal = match code {
                         RefusalCode::Busy => Refusal::Busy,
-                        RefusalCode::SchemaMismatch if is_unreadable => Refusal::Unable,
+                        RefusalCode::SchemaMismatch if is_unreadable => Refusal::UnreadableDataset,
                         code if code.is_temporary() => Refusal::NotYet,
                         _ => Refusal::Final,
                     };
@@ -295,7 +295,7 @@ mod tests {
             assert_eq!(event, Some(Event::Refused(NodeIndex(2), expected, reason)));
         }
         for (code, expected) in [
-            (RefusalCode::SchemaMismatch, Refusal::Unable),
+            (RefusalCode::SchemaMismatch, Refusal::UnreadableDataset),
             (RefusalCode::NotApproved, Refusal::NotYet),
         ] {
             let detail = Some(RefusalDetail::DatasetUnreadable);

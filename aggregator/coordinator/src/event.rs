@@ -94,7 +94,7 @@ pub enum Refusal {
     NotYet,
     /// A permanent refusal because the node cannot read its dataset. It acts like `Final`, except that a job with noise
     /// starts without the node if enough others remain.
-    Unable,
+    UnreadableDataset,
     /// Any other permanent refusal. Before the first key agreement, it ends the job; afterwards, it excludes the node.
     Final,
 }

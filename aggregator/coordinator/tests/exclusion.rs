@@ -41,7 +41,7 @@ fn report(i: u16, round: u32, lacks_state: bool, text: &str) -> Event {
 
 fn unreadable_data_refusal(i: u16) -> Event {
     let reason = "schema-mismatch: the dataset cannot be read now";
-    Event::Refused(NodeIndex(i), Refusal::Unable, parse_refusal(reason))
+    Event::Refused(NodeIndex(i), Refusal::UnreadableDataset, parse_refusal(reason))
 }
 
 /// Offers the job to all agencies. `nodes` answer that they cannot read their data.

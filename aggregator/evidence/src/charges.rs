@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn every_attempt_counts() {
+    fn every_attempt_is_accounted_for() {
         let plan = plan();
         let charges_of = |log: &JobLog| Charges::from_log(log, &plan);
         assert_eq!(charges_of(&job_log(&[0, 0, 0], None)), charges(1, 2));

@@ -85,7 +85,7 @@ pub fn replay<E: From<EvidenceError>>(
     run: &RunDir,
     visit: impl FnMut(&Plan, &ModelState) -> Result<(), E>,
 ) -> Result<Replay, E> {
-    replay_with(run, StateHashes::Every, visit)
+    replay_with(run, StateHashes::EveryRound, visit)
 }
 
 /// Selects the state hashes that a replay compares with the job log, for a simulation without certificates. Certified
@@ -93,7 +93,7 @@ pub fn replay<E: From<EvidenceError>>(
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StateHashes {
     /// The hash after every round.
-    Every,
+    EveryRound,
     /// Only the hash after the last round, for a process that has just written the evidence itself. That still shows that
     /// the sums on disk lead to the model, and hashing is most of what replaying a round of boosted trees costs.
     Last,
@@ -137,7 +137,7 @@ pub fn replay_with<E: From<EvidenceError>>(
             Some(certificate) => step.apply_certified(certificate, &sum),
             None => step.apply_uncertified(
                 &sum,
-                hashes == StateHashes::Every || number == job_log.rounds.len(),
+                hashes == StateHashes::EveryRound || number == job_log.rounds.len(),
             ),
         };
         let next = next.map_err(round_error)?;

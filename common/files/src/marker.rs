@@ -18,7 +18,7 @@ pub enum Flush {
     /// Before the call returns.
     Now,
     /// At the operating system's discretion. After a power failure, the file may have earlier content.
-    Later,
+    Deferred,
 }
 
 /// Replaces a small file's content: after a crash it has either earlier content or the new content, and [`read_marker`]
@@ -83,7 +83,7 @@ mod tests {
             assert_eq!(read_marker(&path).unwrap(), text);
             before.metadata().unwrap().ino() == path.metadata().unwrap().ino()
         };
-        write_marker(&path, b"8:a", Flush::Later).unwrap();
+        write_marker(&path, b"8:a", Flush::Deferred).unwrap();
         assert!(writes_in_place("9:b"));
         assert!(
             !writes_in_place("10:c") && !writes_in_place("9:d"),
@@ -107,11 +107,11 @@ mod tests {
     fn reader_never_sees_a_torn_write() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("head");
-        write_marker(&path, &[b'a'; SECTOR], Flush::Later).unwrap();
+        write_marker(&path, &[b'a'; SECTOR], Flush::Deferred).unwrap();
         std::thread::scope(|scope| {
             let writer = scope.spawn(|| {
                 for letter in (b'a'..=b'z').cycle().take(300) {
-                    write_marker(&path, &[letter; SECTOR], Flush::Later).unwrap();
+                    write_marker(&path, &[letter; SECTOR], Flush::Deferred).unwrap();
                 }
             });
             while !writer.is_finished() {

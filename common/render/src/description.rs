@@ -30,7 +30,7 @@ enum Part {
     Command(String),
     Table(Table),
     /// A label and its SVG markup.
-    Drawing(String, String),
+    Svg(String, String),
 }
 
 /// A table with column headings.
@@ -116,13 +116,13 @@ impl Section {
     /// Adds `(label, SVG)` drawings. They appear only in HTML, so the text or a table must give the same information.
     #[must_use]
     pub fn drawings(self, drawings: impl IntoIterator<Item = (String, String)>) -> Self {
-        let drawings = drawings.into_iter().map(|(label, svg)| Part::Drawing(label, svg));
+        let drawings = drawings.into_iter().map(|(label, svg)| Part::Svg(label, svg));
         Self { parts: self.parts.into_iter().chain(drawings).collect(), ..self }
     }
 
     /// Renders the section as Markdown, under a level-2 heading.
     pub fn markdown(&self) -> String {
-        let is_drawing = |part: &&Part| matches!(part, Part::Drawing(..));
+        let is_drawing = |part: &&Part| matches!(part, Part::Svg(..));
         let parts = self.parts.iter().filter(|part| !is_drawing(part)).map(|part| match part {
             Part::Facts(facts) => {
                 let row =
@@ -136,7 +136,7 @@ impl Section {
             Part::Warning(text) => format!("**{}**\n", text.markdown()),
             Part::Command(line) => format!("```sh\n{line}\n```\n"),
             Part::Table(table) => table.markdown(),
-            Part::Drawing(..) => String::new(),
+            Part::Svg(..) => String::new(),
         });
         let subject = Some(&self.subject).filter(|subject| !subject.is_empty());
         let parts = subject.map(|subject| escape_markdown(subject) + "\n").into_iter().chain(parts);
@@ -175,7 +175,7 @@ impl fmt::Display for Section {
                 Part::Table(table) => {
                     table.lines().iter().try_for_each(|line| writeln!(f, "  {line}"))?;
                 }
-                Part::Drawing(..) => {}
+                Part::Svg(..) => {}
             }
         }
         Ok(())
@@ -197,7 +197,7 @@ impl Render for Section {
                         Part::Warning(text) => { p.problem { (text) } },
                         Part::Command(line) => { pre { code { (line) } } },
                         Part::Table(table) => { (table) },
-                        Part::Drawing(label, svg) => { (scrolling(label, &PreEscaped(svg.clone()))) },
+                        Part::Svg(label, svg) => { (scrolling(label, &PreEscaped(svg.clone()))) },
                     }
                 }
             }

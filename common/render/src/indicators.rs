@@ -23,11 +23,11 @@ pub enum Tone {
     /// In progress.
     Busy,
     /// Successful.
-    Good,
+    Success,
     /// Waiting for an action.
     Waiting,
     /// Failed.
-    Bad,
+    Failure,
 }
 
 /// The state of one step in a sequence.
@@ -60,9 +60,9 @@ pub fn badge(tone: Tone, text: &str) -> Markup {
     let class = match tone {
         Tone::Plain => "badge",
         Tone::Busy => "badge busy",
-        Tone::Good => "badge good",
+        Tone::Success => "badge good",
         Tone::Waiting => "badge waits",
-        Tone::Bad => "badge bad",
+        Tone::Failure => "badge bad",
     };
     html! { span class=(class) { (text) } }
 }
@@ -125,6 +125,6 @@ mod tests {
         };
         let both = tiles(&[tile("/jobs"), tile("")]).into_string();
         assert_eq!((both.matches("<a ").count(), both.matches("&lt;run&gt;").count()), (1, 2));
-        assert!(badge(Tone::Bad, "<no>").into_string().contains("bad\">&lt;no&gt;"));
+        assert!(badge(Tone::Failure, "<no>").into_string().contains("bad\">&lt;no&gt;"));
     }
 }

@@ -21,7 +21,7 @@ const WHOLE_FILE: &str = "the file";
 /// One error in a settings file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {problem}")]
-pub struct Mistake {
+pub struct SettingError {
     /// The location: a field's dotted path, or a line number.
     pub field: String,
     /// The problem and the allowed values.
@@ -36,13 +36,13 @@ pub const LINE_FIELD: &str = "line ";
 #[error("{}", format_mistakes(.mistakes))]
 pub struct SettingsError {
     /// The errors. Never empty.
-    pub mistakes: Vec<Mistake>,
+    pub mistakes: Vec<SettingError>,
     /// The readable part of the file, with typos corrected. Use it only to find further errors.
     pub repaired: Table,
 }
 
 /// Formats a single error on its own, or several as a count followed by one line each.
-pub fn format_mistakes(mistakes: &[Mistake]) -> String {
+pub fn format_mistakes(mistakes: &[SettingError]) -> String {
     match mistakes {
         [one] => one.to_string(),
         all => {
@@ -87,8 +87,8 @@ fn parse_table(text: &str) -> Result<Table, SettingsError> {
 fn diagnose(
     mut repaired_table: Table,
     schema: &schemars::Schema,
-    first: Mistake,
-    check: &dyn Fn(&Table) -> Option<Mistake>,
+    first: SettingError,
+    check: &dyn Fn(&Table) -> Option<SettingError>,
 ) -> SettingsError {
     let (mut mistakes, is_repaired) = schema_check::check(schema.as_value(), &mut repaired_table);
     if mistakes.is_empty() {
@@ -102,8 +102,8 @@ fn diagnose(
 
 /// Deserializes a table by serialising it to text first, so that serde compiles only one TOML deserializer for each
 /// type.
-fn from_table<T: DeserializeOwned>(table: &Table) -> Result<T, Mistake> {
-    let mistake = |text: String| Mistake { field: WHOLE_FILE.to_owned(), problem: one_line(&text) };
+fn from_table<T: DeserializeOwned>(table: &Table) -> Result<T, SettingError> {
+    let mistake = |text: String| SettingError { field: WHOLE_FILE.to_owned(), problem: one_line(&text) };
     let text = toml::to_string(table).map_err(|error| mistake(error.to_string()))?;
     toml::from_str(&text).map_err(|mut error: toml::de::Error| {
         // Line numbers would refer to the regenerated text, so report the field's path instead.
@@ -128,18 +128,18 @@ fn dates_to_strings(value: &mut toml::Value) {
 ///
 /// # Errors
 /// If the file is invalid. Only the first error is reported, with its line number.
-pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Mistake> {
+pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, SettingError> {
     toml::from_str(text).map_err(|error| parser_mistake(text, &error))
 }
 
 /// Converts a parser error, with its line number.
-fn parser_mistake(text: &str, error: &toml::de::Error) -> Mistake {
+fn parser_mistake(text: &str, error: &toml::de::Error) -> SettingError {
     let before = error.span().and_then(|span| text.get(..span.start));
     let field = match before {
         Some(before) => format!("{LINE_FIELD}{}", before.matches('\n').count() + 1),
         None => WHOLE_FILE.to_owned(),
     };
-    Mistake { field, problem: add_typo_suggestion(&one_line(error.message())) }
+    SettingError { field, problem: add_typo_suggestion(&one_line(error.message())) }
 }
 
 fn one_line(text: &str) -> String {

@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value};
 
-use super::Mistake;
+use super::SettingError;
 use crate::nearest::nearest;
 use crate::reference::{TaggedVariant, choices, json_type, resolve, tagged_variants};
 
@@ -23,7 +23,7 @@ const ALIASES: [(&str, &str); 5] = [
 const IDENTIFYING_KEYS: [&str; 4] = ["column", "prefix", "agency", "name"];
 
 /// Returns all errors, and whether all of them could be corrected in `table`.
-pub(super) fn check(schema: &Value, table: &mut toml::Table) -> (Vec<Mistake>, bool) {
+pub(super) fn check(schema: &Value, table: &mut toml::Table) -> (Vec<SettingError>, bool) {
     let mut checker =
         SchemaChecker { definitions: schema.get("$defs"), mistakes: Vec::new(), is_repaired: true };
     checker.check_table("", schema, table);
@@ -32,13 +32,13 @@ pub(super) fn check(schema: &Value, table: &mut toml::Table) -> (Vec<Mistake>, b
 
 struct SchemaChecker<'a> {
     definitions: Option<&'a Value>,
-    mistakes: Vec<Mistake>,
+    mistakes: Vec<SettingError>,
     is_repaired: bool,
 }
 
 impl<'a> SchemaChecker<'a> {
     fn report(&mut self, field: String, problem: String) {
-        self.mistakes.push(Mistake { field, problem });
+        self.mistakes.push(SettingError { field, problem });
     }
 
     /// Reports an error that cannot be corrected.

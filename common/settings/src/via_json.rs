@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use toml::Table;
 use toml::de::{DeTable, DeValue};
 
-use crate::{Mistake, SettingsError, WHOLE_FILE, add_typo_suggestion, diagnose, parse_table};
+use crate::{SettingError, SettingsError, WHOLE_FILE, add_typo_suggestion, diagnose, parse_table};
 
 /// Like [`crate::parse`], but locates errors by field. Line numbers are used only for TOML syntax errors.
 ///
@@ -26,21 +26,21 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, Settings
 ///
 /// # Errors
 /// The first mistake, with the dotted path of its field.
-pub fn from_table<T: DeserializeOwned>(table: &Table) -> Result<T, Mistake> {
+pub fn from_table<T: DeserializeOwned>(table: &Table) -> Result<T, SettingError> {
     from_text(&toml::to_string(table).map_err(|error| mistake(WHOLE_FILE, &error))?)
 }
 
 /// Converts TOML text to JSON and deserializes it. The conversion uses the TOML syntax tree, because a `Table` cannot
 /// hold integers above `i64::MAX`, such as large seeds.
-fn from_text<T: DeserializeOwned>(text: &str) -> Result<T, Mistake> {
+fn from_text<T: DeserializeOwned>(text: &str) -> Result<T, SettingError> {
     let table = DeTable::parse(text).map_err(|error| mistake(WHOLE_FILE, &error))?;
     let mut json = JsonText::default();
     json.write_table(table.get_ref(), "")?;
     serde_json::from_str(&json.text).map_err(|error| json.locate(&error))
 }
 
-fn mistake(field: &str, problem: &dyn ToString) -> Mistake {
-    Mistake { field: field.to_owned(), problem: problem.to_string() }
+fn mistake(field: &str, problem: &dyn ToString) -> SettingError {
+    SettingError { field: field.to_owned(), problem: problem.to_string() }
 }
 
 /// JSON with one field on each line, so that the line of an error identifies its field.
@@ -57,7 +57,7 @@ impl JsonText {
         self.paths.push(path.to_owned());
     }
 
-    fn write_table(&mut self, table: &DeTable<'_>, path: &str) -> Result<(), Mistake> {
+    fn write_table(&mut self, table: &DeTable<'_>, path: &str) -> Result<(), SettingError> {
         let mut entries =
             table.iter().map(|(key, value)| (Some(&**key.get_ref()), value.get_ref()));
         self.write_entries(['{', '}'], &mut entries, path)
@@ -69,7 +69,7 @@ impl JsonText {
         [open, close]: [char; 2],
         entries: &mut dyn Iterator<Item = (Option<&str>, &DeValue<'_>)>,
         path: &str,
-    ) -> Result<(), Mistake> {
+    ) -> Result<(), SettingError> {
         self.text.push(open);
         for (index, (key, value)) in entries.enumerate() {
             if index > 0 {
@@ -90,7 +90,7 @@ impl JsonText {
         Ok(())
     }
 
-    fn write_value(&mut self, value: &DeValue<'_>, path: &str) -> Result<(), Mistake> {
+    fn write_value(&mut self, value: &DeValue<'_>, path: &str) -> Result<(), SettingError> {
         match value {
             DeValue::Table(table) => self.write_table(table, path)?,
             DeValue::Array(items) => {
@@ -119,14 +119,14 @@ impl JsonText {
     }
 
     /// Replaces the position in the JSON text by the path of the field.
-    fn locate(&self, error: &serde_json::Error) -> Mistake {
+    fn locate(&self, error: &serde_json::Error) -> SettingError {
         // Line numbers start at 1, and the first line, the opening brace, has no entry in `paths`.
         let path = error.line().checked_sub(2).and_then(|index| self.paths.get(index));
         let field = path.map(String::as_str).filter(|path| !path.is_empty()).unwrap_or(WHOLE_FILE);
         let message = error.to_string();
         let position = format!(" at line {} column {}", error.line(), error.column());
         let problem = add_typo_suggestion(message.strip_suffix(&position).unwrap_or(&message));
-        Mistake { field: field.to_owned(), problem }
+        SettingError { field: field.to_owned(), problem }
     }
 }
 
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_names_its_field() {
+    fn validation_error_names_its_field() {
         let message = |text| parse::<File>(text).unwrap_err().to_string();
         let hosts = "hosts = [{ address = '10.0.0.1', weight = 1 }, { address = 'x', weight = 1 }]";
         assert_eq!(message(hosts), "hosts.2.address: invalid IPv4 address syntax");

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_unit_pays_for_its_own_part() {
+    fn each_privacy_unit_is_charged_only_for_its_own_part() {
         let add = |sum: f64, cost: f64| sum + cost;
         let costs =
             [(Part::All, 1.0), (Part::HeldOut, 5.0), (Part::Trained, 3.0), (Part::All, 0.5)];

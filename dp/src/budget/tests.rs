@@ -175,7 +175,7 @@ fn central_noise_counts_every_share() {
 
 /// An auxiliary release is counted in the bound, the estimate and the calibration.
 #[test]
-fn an_evaluation_is_paid_for() {
+fn evaluation_is_charged_to_the_privacy_budget() {
     let job = example(20, 17, 2);
     let with_evaluations = |count| with_auxiliary(&job, "evaluation", 5.0, count);
     let epsilon = |job: &JobPrivacy| job.epsilon().unwrap().epsilon;

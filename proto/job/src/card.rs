@@ -5,7 +5,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::{Mistakes, SpecError, check_line};
+use crate::spec::{ErrorCollector, SpecError, check_line};
 
 /// Maximum length of each text, in characters.
 pub const MAX_CARD_CHARS: usize = 2000;
@@ -28,7 +28,7 @@ pub struct CardSpec {
 
 impl CardSpec {
     pub(crate) fn validate(&self) -> Result<(), SpecError> {
-        let mut mistakes = Mistakes::default();
+        let mut mistakes = ErrorCollector::default();
         for (field, text) in
             [("card.intended_use", &self.intended_use), ("card.limits", &self.limits)]
         {

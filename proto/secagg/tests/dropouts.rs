@@ -127,7 +127,7 @@ fn sum_is_exact_with_up_to_two_dropouts_at_any_step() {
 }
 
 #[test]
-fn one_node_too_many_missing_is_a_clean_abort() {
+fn one_dropout_above_the_limit_aborts_cleanly() {
     let mut cluster = Cluster::new(6, 0.1, 0.34, 4);
     for (round, point) in (0u32..).zip(DROPOUT_POINTS) {
         let dropouts: BTreeMap<_, _> = (0..3).map(|node| (NodeIndex(node * 2), point)).collect();

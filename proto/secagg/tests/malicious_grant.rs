@@ -150,7 +150,7 @@ fn node_rejects_an_upload_turn_before_the_grant() {
 
 /// A node that is asked to upload again sends identical bytes.
 #[test]
-fn a_second_turn_gives_the_identical_bytes() {
+fn repeated_upload_turn_sends_identical_bytes() {
     let mut cluster = cluster();
     let (mut outcome, grant) = run_until(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();

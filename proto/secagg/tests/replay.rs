@@ -192,7 +192,7 @@ fn node_rejects_a_second_vector_in_one_context() {
 
 /// `Ready` reveals nothing about the vector.
 #[test]
-fn no_bit_of_the_ready_depends_on_the_vector() {
+fn ready_message_is_independent_of_the_vector() {
     for vector in [vec![0, 0, 0], vec![1, u32::MAX, 77]] {
         let mut cluster = cluster();
         let (mut outcome, relay) = run_until(&mut cluster, Kind::ShareRelay);

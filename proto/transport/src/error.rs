@@ -12,7 +12,7 @@ use rustls::{AlertDescription, CertificateError};
 use crate::pki::certificate::utc;
 use crate::pki::credentials::CredentialsError;
 use crate::pki::identity::IdentityError;
-use crate::pki::verify::Pinned;
+use crate::pki::verify::PinMismatch;
 
 /// A connection step that can time out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -246,7 +246,7 @@ impl TransportError {
                 if let Some(source) = other.0.downcast_ref::<IdentityError>() {
                     return Self::NotTheAggregator { endpoint, source: source.clone() };
                 }
-                if let Some(Pinned { expected }) = other.0.downcast_ref::<Pinned>() {
+                if let Some(PinMismatch { expected }) = other.0.downcast_ref::<PinMismatch>() {
                     return Self::WrongFingerprint { endpoint, expected: expected.to_string() };
                 }
                 Self::Handshake { endpoint, problem: fault.to_string() }

@@ -34,7 +34,7 @@ async fn enrolment_exchanges_a_token_for_working_credentials() {
 }
 
 #[tokio::test]
-async fn a_token_of_another_authority_is_not_shown_to_this_server() {
+async fn token_is_not_sent_to_a_server_with_another_ca() {
     let server = TestServer::start().await;
     // The token pins another CA, so the handshake fails before the client sends the token.
     let other = new_test_ca().fingerprint();

@@ -15,7 +15,7 @@ use tributary_wire::session::{FromNode, ToNode};
 use tributary_wire::v1;
 
 #[tokio::test]
-async fn the_identity_arrives_and_the_key_exchange_is_post_quantum() {
+async fn server_learns_the_client_identity_and_key_exchange_is_post_quantum() {
     let test_server = TestServer::start().await;
     for name in ["north", "south-2"] {
         let mut session = Session::open(test_server.connect(name).await).await.unwrap();

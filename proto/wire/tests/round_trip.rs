@@ -366,7 +366,7 @@ fn control_requests_round_trip_and_enforce_their_limits() {
         let invalid = v1::IssueTokenRequest { member: member.into(), valid_hours };
         assert!(control::IssueToken::try_from(invalid).is_err(), "{member} {valid_hours}");
     }
-    for arrangement in control::Arrangement::ALL {
+    for arrangement in control::JobAction::ALL {
         let job = control::JobName::try_from(v1::JobRequest { job: "toy-1".into() }).unwrap();
         let arrange = control::ArrangeJob { job, arrangement };
         let wire = v1::ArrangeJobRequest::from(arrange.clone());

@@ -7,7 +7,7 @@ use super::statistics::{probability_at_least, probability_at_most};
 
 /// One projection per release, for each of two neighbouring datasets (worlds).
 #[derive(Debug, Clone, Default)]
-pub struct Worlds {
+pub struct NeighbourProjections {
     /// Without the canary.
     pub without_canary: Vec<f64>,
     /// With the canary.
@@ -31,7 +31,7 @@ struct Event {
 /// Oprea, "Auditing differentially private machine learning", 2020, section 4; Nasr et al., "Tight auditing of
 /// differentially private machine learning", 2023). The result is 0 if the releases refute no epsilon.
 #[must_use]
-pub fn epsilon_lower_bound(worlds: &Worlds, delta: f64, confidence: f64) -> f64 {
+pub fn epsilon_lower_bound(worlds: &NeighbourProjections, delta: f64, confidence: f64) -> f64 {
     let alpha = (1.0 - confidence) / 2.0;
     let (without_canary, held_out_without_canary) =
         worlds.without_canary.split_at(worlds.without_canary.len() / 2);
@@ -113,11 +113,11 @@ mod tests {
     use rand_core::RngCore as _;
 
     /// Draws standard normal projections, shifted by `mu` for the dataset with the canary.
-    fn normal(mu: f64, count: usize, seed: u64) -> Worlds {
+    fn normal(mu: f64, count: usize, seed: u64) -> NeighbourProjections {
         let mut rng = super::super::setting::audit_rng(seed, 0);
         let mut draw = || normal_quantile((rng.next_u64() >> 11) as f64 / (1_u64 << 53) as f64);
         let without_canary = (0..count).map(|_| draw()).collect();
-        Worlds { without_canary, with_canary: (0..count).map(|_| mu + draw()).collect() }
+        NeighbourProjections { without_canary, with_canary: (0..count).map(|_| mu + draw()).collect() }
     }
 
     #[test]
@@ -136,16 +136,16 @@ mod tests {
 
     #[test]
     fn bound_is_symmetric_and_near_zero_for_equal_distributions() {
-        let Worlds { without_canary, with_canary } = normal(1.5, 10_000, 1);
-        let swapped = Worlds { without_canary: with_canary, with_canary: without_canary };
+        let NeighbourProjections { without_canary, with_canary } = normal(1.5, 10_000, 1);
+        let swapped = NeighbourProjections { without_canary: with_canary, with_canary: without_canary };
         assert!(epsilon_lower_bound(&swapped, 1e-2, 0.95) > 2.0);
         assert!(epsilon_lower_bound(&normal(0.0, 10_000, 2), 0.0, 0.95) < 0.2);
-        assert_eq!(epsilon_lower_bound(&Worlds::default(), 1e-5, 0.95), 0.0);
+        assert_eq!(epsilon_lower_bound(&NeighbourProjections::default(), 1e-5, 0.95), 0.0);
     }
 
     #[test]
     fn separable_releases_give_the_clopper_pearson_limit() {
-        let separable = Worlds { without_canary: vec![0.0; 2000], with_canary: vec![1.0; 2000] };
+        let separable = NeighbourProjections { without_canary: vec![0.0; 2000], with_canary: vec![1.0; 2000] };
         let bound = epsilon_lower_bound(&separable, 1e-5, 0.95);
         // With 1000 held-out releases, the Clopper-Pearson bounds are 0.9963 and 0.0037, whose log ratio is 5.6.
         assert!((bound - 5.6).abs() < 0.05, "{bound}");

@@ -6,7 +6,7 @@
 use tributary_data::Dataset;
 use tributary_federation::error::SimulationError;
 
-use super::black_box::{Worlds, epsilon_lower_bound};
+use super::black_box::{NeighbourProjections, epsilon_lower_bound};
 use super::mechanism::{Mechanism, Seed};
 use super::moments::{CorrelationSums, Moments};
 use super::records::{Record, norm};
@@ -286,9 +286,9 @@ impl Runner<'_> {
         stream: Stream,
         step: &str,
         moments: &mut Moments,
-    ) -> Result<Worlds, SimulationError> {
+    ) -> Result<NeighbourProjections, SimulationError> {
         let rounds = self.effort.repetitions;
-        let mut worlds = Worlds::default();
+        let mut worlds = NeighbourProjections::default();
         for round in 0..rounds {
             if round.is_multiple_of(256) {
                 (self.progress)(step, round, rounds);
@@ -312,7 +312,7 @@ impl Runner<'_> {
         checks: &mut Vec<Check>,
         name: &str,
         setting: &Setting,
-        worlds: &Worlds,
+        worlds: &NeighbourProjections,
         canary_norm_ratio: f64,
     ) -> Result<f64, SimulationError> {
         let delta = self.subject.job().privacy.delta;
@@ -346,7 +346,7 @@ impl Runner<'_> {
 
 /// Returns the distance between the mean projected releases with and without the canary, divided by the standard
 /// deviation without the canary.
-fn fitted_shift(worlds: &Worlds) -> f64 {
+fn fitted_shift(worlds: &NeighbourProjections) -> f64 {
     let mean = |values: &[f64]| values.iter().sum::<f64>() / values.len().max(1) as f64;
     let without_canary = mean(&worlds.without_canary);
     let squares: f64 = worlds.without_canary.iter().map(|v| (v - without_canary).powi(2)).sum();

@@ -10,7 +10,7 @@ use tributary_job::draft::{
 };
 use tributary_job::spec::{BoundsFrom, FeatureSpec};
 
-use super::options::{Options, Reading, Roles};
+use super::options::{Options, ColumnOverride, Roles};
 use super::plan::Plan;
 use super::split::{agencies, merged_sites};
 use crate::decide::categories::{self, Threshold};
@@ -113,8 +113,8 @@ impl Drafting<'_> {
         let is_kept = roles.kept.contains(&roles.target);
         let request = Request {
             kind: options.kind.or(match roles.readings[roles.target] {
-                Reading::Category => Some(Kind::Classes),
-                Reading::Number if exposure.is_none() => Some(Kind::Number),
+                ColumnOverride::Category => Some(Kind::Classes),
+                ColumnOverride::Number if exposure.is_none() => Some(Kind::Number),
                 _ => None,
             }),
             positive: options.event.as_deref().or(options.positive.as_deref()),
@@ -215,7 +215,7 @@ impl Drafting<'_> {
             return Err(LeftOut::on_request(role));
         }
         let reading = match self.roles.readings[index] {
-            Reading::Automatic if self.options.keep_all => Reading::Keep,
+            ColumnOverride::Automatic if self.options.keep_all => ColumnOverride::Keep,
             reading => reading,
         };
         choice::feature(&mut self.columns.all[index], reading, context, &mut self.plan)

@@ -23,7 +23,7 @@ use tributary_value::terminal::printable;
 
 use self::drafting::Drafting;
 pub use self::options::Options;
-use self::options::{Reading, Roles};
+use self::options::{ColumnOverride, Roles};
 use self::plan::Plan;
 use self::split::scenario_text;
 use profile::columns::Columns;
@@ -131,7 +131,7 @@ fn draft_prediction(
     let roles = Roles::new(options, &reader)?;
     let names = reader.names().to_vec();
     let categories: Vec<usize> =
-        (0..names.len()).filter(|index| roles.readings[*index] == Reading::Category).collect();
+        (0..names.len()).filter(|index| roles.readings[*index] == ColumnOverride::Category).collect();
     let columns = Columns::read(reader, roles.person, &categories)?;
     let mut drafting = Drafting { options, file, roles: &roles, columns, plan: Plan::new(file) };
     let draft = drafting.draft(origin, dataset, ask)?;

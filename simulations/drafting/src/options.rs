@@ -88,7 +88,7 @@ pub struct Options {
 
 /// How the user wants a column to be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reading {
+pub(super) enum ColumnOverride {
     Automatic,
     Keep,
     Ignore,
@@ -107,7 +107,7 @@ pub(super) struct Roles {
     /// Columns that `--keep` names.
     pub kept: Vec<usize>,
     /// How to read each column of the table, by index.
-    pub readings: Vec<Reading>,
+    pub readings: Vec<ColumnOverride>,
 }
 
 impl Roles {
@@ -129,7 +129,7 @@ impl Roles {
                 .iter()
                 .map(|name| table.column_index(name))
                 .collect::<Result<_, _>>()?,
-            readings: vec![Reading::Automatic; table.names().len()],
+            readings: vec![ColumnOverride::Automatic; table.names().len()],
         };
         let conflict = |name: &str, first: &str, second: &str| {
             SimulationError::Settings(format!(
@@ -151,17 +151,17 @@ impl Roles {
             }
         }
         for (flag, names, reading) in [
-            ("--ignore", &options.ignore, Reading::Ignore),
-            ("--category", &options.category, Reading::Category),
-            ("--number", &options.number, Reading::Number),
-            ("--keep", &options.keep, Reading::Keep),
+            ("--ignore", &options.ignore, ColumnOverride::Ignore),
+            ("--category", &options.category, ColumnOverride::Category),
+            ("--number", &options.number, ColumnOverride::Number),
+            ("--keep", &options.keep, ColumnOverride::Keep),
         ] {
             for name in names {
                 let index = table.column_index(name)?;
                 let is_allowed = match (flags[index], reading) {
                     (None, _) => true,
-                    (Some(other), Reading::Ignore) => other == flag,
-                    (Some(other), Reading::Keep) => other != "--ignore",
+                    (Some(other), ColumnOverride::Ignore) => other == flag,
+                    (Some(other), ColumnOverride::Keep) => other != "--ignore",
                     (Some(other), _) => {
                         other == flag || !["--ignore", "--category"].contains(&other)
                     }
@@ -169,7 +169,7 @@ impl Roles {
                 if let Some(other) = flags[index].filter(|_| !is_allowed) {
                     return Err(conflict(name, other, flag));
                 }
-                if roles.readings[index] == Reading::Automatic {
+                if roles.readings[index] == ColumnOverride::Automatic {
                     (flags[index], roles.readings[index]) = (Some(flag), reading);
                 }
             }

@@ -12,7 +12,7 @@ use tributary_data::Assets;
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::description::ModelDescription;
 use tributary_training::compute::Device;
-use tributary_training::remote::{self, Library, Process, Program, RemoteTrainer};
+use tributary_training::remote::{self, Library, ProcessPool, Program, RemoteTrainer};
 use tributary_training::trainers::{Machine, transformers};
 use tributary_training::{Compute, Trainer, generation, trainers};
 
@@ -36,7 +36,7 @@ const TRANSFORMERS: Library = Library::Transformers { gpu: 0 };
 struct Programs {
     compute: Compute,
     /// Each entry is a library, a folder of base models, and the process pool for that pair.
-    running: Vec<(Library, Option<PathBuf>, Arc<Process>)>,
+    running: Vec<(Library, Option<PathBuf>, Arc<ProcessPool>)>,
 }
 
 static PROGRAMS: Mutex<Option<Programs>> = Mutex::new(None);
@@ -101,7 +101,7 @@ pub fn machine(kind: TrainerKind) -> Machine {
 }
 
 /// Returns the shared process pool for a library and folder of base models, creating it on first use.
-fn program(library: Library, assets: Option<&Path>) -> Arc<Process> {
+fn program(library: Library, assets: Option<&Path>) -> Arc<ProcessPool> {
     let mut programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
     let programs = programs.get_or_insert_default();
     let known = programs
@@ -122,7 +122,7 @@ fn program(library: Library, assets: Option<&Path>) -> Arc<Process> {
     };
     let program = Program { library, path, compute, assets: assets.clone(), timeout: CALL_TIMEOUT };
     // Up to `count` agencies compute concurrently.
-    let process = Arc::new(Process::new(program).with_max_processes(count));
+    let process = Arc::new(ProcessPool::new(program).with_max_processes(count));
     programs.running.push((library, assets, process.clone()));
     process
 }

@@ -18,7 +18,7 @@ pub struct Tables {
     /// used.
     pub weather: HashMap<(String, Date, u8), Weather>,
     /// Aircraft by tail number.
-    pub planes: HashMap<String, Plane>,
+    pub planes: HashMap<String, Aircraft>,
     /// Airports by FAA code.
     pub airports: HashMap<String, Airport>,
 }
@@ -51,7 +51,7 @@ pub type Weather = [String; 9];
 
 /// An aircraft.
 #[derive(Debug, Clone, Default)]
-pub struct Plane {
+pub struct Aircraft {
     /// Year in which it was made.
     pub year: Option<u16>,
     /// The number of seats, the number of engines and the engine type.
@@ -146,10 +146,10 @@ fn weather(text: &[u8]) -> Result<HashMap<(String, Date, u8), Weather>> {
     Ok(weather)
 }
 
-fn planes(text: &[u8]) -> Result<HashMap<String, Plane>> {
+fn planes(text: &[u8]) -> Result<HashMap<String, Aircraft>> {
     let (columns, mut planes) = (["tailnum", "year", "seats", "engines", "engine"], HashMap::new());
     for_each(("planes.csv", text), columns, |[tail, year, rest @ ..]| {
-        planes.insert(tail.text(), Plane { year: year.optional()?, cells: rest.map(Cell::text) });
+        planes.insert(tail.text(), Aircraft { year: year.optional()?, cells: rest.map(Cell::text) });
         Ok(())
     })?;
     Ok(planes)

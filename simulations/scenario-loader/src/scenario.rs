@@ -548,7 +548,7 @@ mod tests {
     }
 
     #[test]
-    fn every_mistake_names_the_file_and_the_field() {
+    fn every_error_names_the_file_and_the_field() {
         let toy = |from: &str, to: &str| {
             assert!(TOY.contains(from), "the test expects {from:?} in toy.toml");
             load(&TOY.replacen(from, to, 1)).unwrap_err().to_string()

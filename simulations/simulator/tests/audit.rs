@@ -98,7 +98,7 @@ fn batches_of_fixed_size_are_caught() {
 }
 
 #[test]
-fn no_sampling_at_all_is_caught() {
+fn omitted_sampling_is_detected() {
     assert_caught(Mutant::AlwaysIn, &["sampling.sizes", "sampling.inclusion"]);
 }
 

@@ -152,7 +152,7 @@ fn the_example_runs() {
 }
 
 #[test]
-fn every_mistake_is_named_before_anything_is_trained() {
+fn invalid_settings_are_reported_before_training() {
     let dir = tempfile::tempdir().unwrap();
     for (text, expected) in [
         ("sees = 3", "unknown field `sees`, did you mean `seeds`?"),

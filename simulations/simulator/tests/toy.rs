@@ -660,7 +660,7 @@ fn a_changed_manifest_statement_or_model_is_refused() {
 }
 
 #[test]
-fn a_statement_that_is_consistent_but_of_fewer_attempts_is_refused() {
+fn consistent_statement_that_understates_attempts_is_refused() {
     let run = RunDir::find(RESULTS.path()).unwrap();
     let mut replayed = Replay::verify(&run).unwrap();
     let build = tributary_results::statement::build;

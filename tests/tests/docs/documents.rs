@@ -38,7 +38,7 @@ pub fn assert_page_is_current(page: &str, text: &str, test: &str) {
 }
 
 #[test]
-fn every_link_leads_somewhere() {
+fn every_link_has_an_existing_target() {
     let pages = pages();
     let anchors: BTreeMap<&str, BTreeSet<String>> =
         pages.iter().map(|(page, text)| (page.as_str(), anchors(text))).collect();

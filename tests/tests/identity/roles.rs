@@ -5,7 +5,7 @@ use tributary_tests::{Evidence, Job, Node, contents};
 use crate::identity::helpers::{call_with_identity, federation, person, try_person};
 
 #[test]
-fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
+fn remote_client_runs_a_job_from_submission_to_evidence() {
     let agencies = ["north", "east", "south"];
     let mut federation = federation(&agencies);
     federation.serve_nodes();

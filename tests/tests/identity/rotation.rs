@@ -6,7 +6,7 @@ use tributary_transport::NodeCredentials;
 use crate::identity::helpers::{check_renewal_often, federation, person, try_connect, wait_for};
 
 #[test]
-fn the_authority_is_replaced_while_a_federation_works() {
+fn ca_is_rotated_while_a_federation_runs() {
     let agencies = ["north", "east", "south"];
     let mut federation = federation(&agencies);
     federation.serve_nodes();

@@ -55,7 +55,7 @@ fn killed_node_is_logged_as_a_dropout_and_rejoins() {
 }
 
 #[test]
-fn the_aggregator_may_die_at_any_time() {
+fn aggregator_recovers_from_a_crash_at_any_time() {
     let mut federation = Federation::start(&AGENCIES[..3]);
     let job = federation.aggregator.submit(&federation.job(40));
     // Both jobs are submitted in the same second, so their queue order is undefined. After a restart, the job that has

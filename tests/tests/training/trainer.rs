@@ -70,7 +70,7 @@ fn trainer_pid(node: &mut Node) -> Option<u32> {
 }
 
 #[test]
-fn a_killed_trainer_costs_a_node_nothing_but_time() {
+fn killed_trainer_only_delays_the_node() {
     if !trainer_is_built() {
         return;
     }

@@ -16,7 +16,7 @@ use super::objects::Outage;
 use super::summary::Summary;
 use super::takeover;
 use crate::support::interrupt;
-use crate::support::watch::Watch;
+use crate::support::watch::StallDetector;
 
 /// The run counts as stuck if a job certifies no round for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -40,7 +40,7 @@ const POLL: Duration = Duration::from_millis(60);
 /// Runs a job without faults and returns its model.
 pub fn run_undisturbed(federation: &mut Federation, rounds: u32) -> Result<Vec<f32>> {
     let id = federation.submit(&job::text(0, rounds))?;
-    let mut watch = Watch::new(&id, STALL_TIMEOUT);
+    let mut watch = StallDetector::new(&id, STALL_TIMEOUT);
     loop {
         let status = watch.status(&mut federation.processes)?;
         match status.state {
@@ -59,7 +59,7 @@ pub fn run_undisturbed(federation: &mut Federation, rounds: u32) -> Result<Vec<f
 /// An unfinished job that is subject to fault injection.
 struct OpenJob {
     id: String,
-    watch: Watch,
+    watch: StallDetector,
     /// Number of certified rounds at the last poll.
     round: u32,
     /// Whether the job has certified a round while another job was also training.
@@ -89,7 +89,7 @@ pub fn run_disturbed(
         if has_room && (!are_kills_done || submitted < CONCURRENT_JOBS) {
             submitted += 1;
             let id = federation.submit(&job::text(u32::try_from(submitted)?, args.rounds))?;
-            let watch = Watch::new(&id, STALL_TIMEOUT);
+            let watch = StallDetector::new(&id, STALL_TIMEOUT);
             open_jobs.push(OpenJob { id, watch, round: 0, has_overlapped: false, disturbances: 0 });
         }
         let are_overlapping = open_jobs.iter().filter(|job| job.round > 0).count() > 1;

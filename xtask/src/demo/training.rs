@@ -8,7 +8,7 @@ use tributary_launcher::{Federation, JobStatus, State};
 
 use super::DemoContext;
 use super::crash_schedule::{Action, CrashPlan};
-use crate::support::watch::Watch;
+use crate::support::watch::StallDetector;
 use crate::support::{interrupt, ui};
 
 /// Interval at which the aggregator is polled.
@@ -26,7 +26,7 @@ pub fn watch(
     let (rounds, agencies) = (context.job.rounds, &context.job.agencies);
     let mut crash_plan = CrashPlan::plan(agencies, rounds).filter(|_| !context.args.no_kill);
     println!("  job {job}: {rounds} rounds, {} agencies", agencies.len());
-    let (bar, mut watch) = (ui::steps_bar("rounds", rounds.into()), Watch::new(job, STALL));
+    let (bar, mut watch) = (ui::steps_bar("rounds", rounds.into()), StallDetector::new(job, STALL));
     loop {
         let status = watch.status(federation)?;
         show(&bar, &status, agencies.len());

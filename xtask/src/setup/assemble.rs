@@ -13,24 +13,24 @@ use tributary_flights::packages::Package;
 use tributary_flights::pip;
 
 use super::packages::{CUDA_CUPTI, CUDA_RUNTIME, TORCH};
-use super::wheel::{self, Pick};
+use super::wheel::{self, WheelEntry};
 use crate::support::command::capture;
 use crate::support::interrupt;
 
 /// The files taken from each wheel.
-const PARTS: [(Package, &[Pick]); 3] = [
+const PARTS: [(Package, &[WheelEntry]); 3] = [
     (
         TORCH,
         &[
-            Pick::Tree("torch/include/", "include"),
-            Pick::Tree("torch-2.13.0.dist-info/licenses/", "licenses"),
-            Pick::File("torch/lib/libtorch_cpu.so", "lib/libtorch_cpu.so"),
-            Pick::File("torch/lib/libc10.so", "lib/libc10.so"),
-            Pick::File("torch/lib/libgomp.so.1", "lib/libgomp.so.1"),
+            WheelEntry::Tree("torch/include/", "include"),
+            WheelEntry::Tree("torch-2.13.0.dist-info/licenses/", "licenses"),
+            WheelEntry::File("torch/lib/libtorch_cpu.so", "lib/libtorch_cpu.so"),
+            WheelEntry::File("torch/lib/libc10.so", "lib/libc10.so"),
+            WheelEntry::File("torch/lib/libgomp.so.1", "lib/libgomp.so.1"),
         ],
     ),
-    (CUDA_CUPTI, &[Pick::File("nvidia/cu13/lib/libcupti.so.13", "lib/libcupti.so.13")]),
-    (CUDA_RUNTIME, &[Pick::File("nvidia/cu13/lib/libcudart.so.13", "lib/libcudart.so.13")]),
+    (CUDA_CUPTI, &[WheelEntry::File("nvidia/cu13/lib/libcupti.so.13", "lib/libcupti.so.13")]),
+    (CUDA_RUNTIME, &[WheelEntry::File("nvidia/cu13/lib/libcudart.so.13", "lib/libcudart.so.13")]),
 ];
 
 /// File that marks a finished folder; its text is [`stamp`].

@@ -17,7 +17,7 @@ use crate::support::repo::Repo;
 #[derive(Debug, PartialEq, Eq)]
 pub enum Installation {
     /// The user's own installation, named by `LIBTORCH` now or at an earlier set-up.
-    Own(PathBuf),
+    UserProvided(PathBuf),
     /// Assembled in the user's cache by an earlier `cargo xtask setup`.
     Cached(PathBuf),
     /// libtorch is missing and has to be assembled.
@@ -28,10 +28,10 @@ pub enum Installation {
 /// cannot be fetched automatically on this platform.
 pub fn find(repo: &Repo) -> Result<Installation> {
     if let Some(user_path) = user_libtorch(env::var_os("LIBTORCH").map(PathBuf::from), repo)? {
-        return Ok(Installation::Own(user_path));
+        return Ok(Installation::UserProvided(user_path));
     }
     if let Some(user_path) = linked_earlier(repo) {
-        return Ok(Installation::Own(user_path));
+        return Ok(Installation::UserProvided(user_path));
     }
     let home = home(repo);
     if fs::read_to_string(home.join(STAMP)).is_ok_and(|text| text == stamp()) {
@@ -50,7 +50,7 @@ pub fn find(repo: &Repo) -> Result<Installation> {
 /// Assembles libtorch if it is missing and points the repository's link at it.
 pub fn ensure(repo: &Repo, found: Installation) -> Result<()> {
     let home = match found {
-        Installation::Own(path) => {
+        Installation::UserProvided(path) => {
             println!(
                 "  libtorch: {} (your own; unset LIBTORCH and remove {} to have one fetched)",
                 path.display(),

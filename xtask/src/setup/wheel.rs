@@ -12,14 +12,14 @@ use crate::support::interrupt;
 
 /// Files to extract, and their destination below the output folder.
 #[derive(Debug, Clone, Copy)]
-pub enum Pick {
+pub enum WheelEntry {
     /// One file: name in the archive, name in the output.
     File(&'static str, &'static str),
     /// Everything below a folder: prefix in the archive (with `/`), folder in the output.
     Tree(&'static str, &'static str),
 }
 
-impl Pick {
+impl WheelEntry {
     fn target(&self, name: &str) -> Option<PathBuf> {
         match self {
             Self::File(from, to) => (name == *from).then(|| PathBuf::from(to)),
@@ -33,7 +33,7 @@ impl Pick {
 
 /// Extracts the files that `picks` select, and returns their number. Fails if a pick matches nothing. The progress bar
 /// counts extracted bytes.
-pub fn unpack(wheel: &Path, picks: &[Pick], out: &Path, bar: &ProgressBar) -> Result<usize> {
+pub fn unpack(wheel: &Path, picks: &[WheelEntry], out: &Path, bar: &ProgressBar) -> Result<usize> {
     let file = File::open(wheel).with_context(|| format!("cannot open {}", wheel.display()))?;
     let mut archive = ZipArchive::new(file)
         .with_context(|| format!("{} is not a zip archive", wheel.display()))?;
@@ -99,7 +99,7 @@ mod tests {
         let entries = [("t/lib/a.so", "A"), ("t/lib/b.so", "B"), ("t/inc/x/y.h", "Y")];
         let wheel = wheel(dir.path(), &entries);
         let out = dir.path().join("out");
-        let picks = [Pick::File("t/lib/a.so", "lib/a.so"), Pick::Tree("t/inc/", "include")];
+        let picks = [WheelEntry::File("t/lib/a.so", "lib/a.so"), WheelEntry::Tree("t/inc/", "include")];
         let count = unpack(&wheel, &picks, &out, &ProgressBar::hidden()).unwrap();
         assert_eq!(count, 2);
         assert_eq!(fs::read_to_string(out.join("lib/a.so")).unwrap(), "A");
@@ -108,10 +108,10 @@ mod tests {
     }
 
     #[test]
-    fn a_pick_without_a_match_is_an_error() {
+    fn missing_wheel_entry_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let wheel = wheel(dir.path(), &[("a", "A")]);
-        let picks = [Pick::File("a", "a"), Pick::File("b", "b")];
+        let picks = [WheelEntry::File("a", "a"), WheelEntry::File("b", "b")];
         let error = unpack(&wheel, &picks, dir.path(), &ProgressBar::hidden()).unwrap_err();
         assert!(error.to_string().contains(r#"File("b", "b")"#), "{error}");
     }
@@ -121,7 +121,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let wheel = wheel(dir.path(), &[("inc/ok.h", "ok"), ("inc/../../evil.h", "evil")]);
         let out = dir.path().join("deep").join("out");
-        unpack(&wheel, &[Pick::Tree("inc/", "include")], &out, &ProgressBar::hidden()).unwrap();
+        unpack(&wheel, &[WheelEntry::Tree("inc/", "include")], &out, &ProgressBar::hidden()).unwrap();
         assert!(out.join("include/ok.h").is_file());
         for stray in [dir.path().join("evil.h"), dir.path().join("deep/evil.h")] {
             assert!(!stray.exists(), "{}", stray.display());

@@ -6,14 +6,14 @@ use anyhow::Result;
 use tributary_launcher::{Federation, JobStatus, State};
 
 /// Detects that no round has finished for too long.
-pub struct Watch {
+pub struct StallDetector {
     job: String,
     stall_timeout: Duration,
     round: u32,
     since: Instant,
 }
 
-impl Watch {
+impl StallDetector {
     /// Starts watching a job.
     pub fn new(job: &str, stall_timeout: Duration) -> Self {
         Self { job: job.to_owned(), stall_timeout, round: 0, since: Instant::now() }
@@ -51,7 +51,7 @@ mod tests {
     #[test]
     fn a_round_that_never_ends_is_noticed() {
         let stall = Duration::from_secs(180);
-        let mut watch = Watch::new("job", stall);
+        let mut watch = StallDetector::new("job", stall);
         let start = watch.since;
         assert!(!watch.is_stuck(start + stall / 2, 0));
         assert!(!watch.is_stuck(start + stall, 1));

@@ -47,12 +47,12 @@ struct CodeTable {
     listed: ValueIndex,
     /// The target value of each code in `listed`.
     targets: Vec<String>,
-    unlisted: Unlisted,
+    unlisted: UnlistedCodePolicy,
 }
 
 /// The treatment of a code that is not in the table.
 #[derive(Debug, Clone)]
-enum Unlisted {
+enum UnlistedCodePolicy {
     Missing,
     Kept,
     Value(String),
@@ -106,19 +106,19 @@ impl Rule {
             (Some(values), _, _) if values.is_empty() => return Err("values is empty".into()),
             (Some(values), default, keep) => {
                 let others = match default {
-                    Some(value) => Unlisted::Value(value),
-                    None if keep => Unlisted::Kept,
-                    None => Unlisted::Missing,
+                    Some(value) => UnlistedCodePolicy::Value(value),
+                    None if keep => UnlistedCodePolicy::Kept,
+                    None => UnlistedCodePolicy::Missing,
                 };
                 // Cells are compared without the white space around them.
                 let trimmed =
                     values.into_iter().map(|(code, value)| (code.trim().to_owned(), value));
                 let values: BTreeMap<String, String> = trimmed.collect();
                 let listed = match others {
-                    Unlisted::Missing => {
+                    UnlistedCodePolicy::Missing => {
                         ValueIndex::new((0..).zip(values.keys().map(String::as_str)))
                     }
-                    Unlisted::Kept | Unlisted::Value(_) => ValueIndex::default(),
+                    UnlistedCodePolicy::Kept | UnlistedCodePolicy::Value(_) => ValueIndex::default(),
                 };
                 Some(CodeTable {
                     targets: values.values().cloned().collect(),
@@ -325,14 +325,14 @@ impl CodeTable {
         if let Some(index) = self.listed.find(code.as_bytes()) {
             return self.targets.get(index as usize).map(String::as_str);
         }
-        if matches!(self.unlisted, Unlisted::Missing) && is_missing(code.as_bytes()) {
+        if matches!(self.unlisted, UnlistedCodePolicy::Missing) && is_missing(code.as_bytes()) {
             return None;
         }
         on_unlisted(code);
         match &self.unlisted {
-            Unlisted::Missing => None,
-            Unlisted::Kept => Some(code),
-            Unlisted::Value(value) => Some(value),
+            UnlistedCodePolicy::Missing => None,
+            UnlistedCodePolicy::Kept => Some(code),
+            UnlistedCodePolicy::Value(value) => Some(value),
         }
     }
 }

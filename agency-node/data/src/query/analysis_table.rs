@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use rand_core::CryptoRng;
 use tributary_job::analyses;
 use tributary_job::plan::MAX_RECORDS_PER_NODE;
-use tributary_job::query::{Column, QuerySpec, Truth};
+use tributary_job::query::{Column, QuerySpec, SqlBool};
 
 use super::QuerySums;
 use super::cells::{CellDecoder, CellValue};
@@ -51,7 +51,7 @@ pub fn read_analysis_table(
             continue;
         }
         let decoded_row = cells.read(&row);
-        let matches = filter.evaluate(decoded_row) == Truth::Yes;
+        let matches = filter.evaluate(decoded_row) == SqlBool::Yes;
         values.clear();
         values.extend(
             variables.iter().map(|(at, column)| encode(value_at(decoded_row, *at), column)),

@@ -48,7 +48,7 @@ pub(super) struct CellDecoder {
 enum Cast {
     Numbers(Numbers),
     Texts(Texts),
-    Times(Times),
+    Times(TimeColumn),
 }
 
 /// A column of numbers.
@@ -62,7 +62,7 @@ struct Numbers {
 }
 
 /// A column of dates or timestamps.
-struct Times {
+struct TimeColumn {
     part: TimePart,
     numbers: Numbers,
     cache: HashMap<Box<[u8]>, Number>,
@@ -83,7 +83,7 @@ impl CellDecoder {
             Column::Number { min, max } => Cast::Numbers(numbers(min, max)),
             Column::Time { part, min, max, .. } => {
                 let (part, numbers, cache) = (*part, numbers(min, max), HashMap::new());
-                Cast::Times(Times { part, numbers, cache })
+                Cast::Times(TimeColumn { part, numbers, cache })
             }
             Column::Text { values } => {
                 let listed = ValueIndex::new((0..).zip(values.iter().map(String::as_str)));
@@ -149,7 +149,7 @@ impl CellDecoder {
     #[inline]
     pub(super) fn add_counts(&mut self, column: usize, counts: Counts) {
         self.bad_numbers += counts.extract(Counts::BAD);
-        if let Some(Cast::Numbers(numbers) | Cast::Times(Times { numbers, .. })) =
+        if let Some(Cast::Numbers(numbers) | Cast::Times(TimeColumn { numbers, .. })) =
             self.columns.get_mut(column)
         {
             numbers.count += counts.extract(Counts::NUMBER);
@@ -162,7 +162,7 @@ impl CellDecoder {
     pub(super) fn clamped_columns(&self, spec: &QuerySpec) -> Vec<(String, u64)> {
         let share = |(name, column): (&String, &Cast)| match column {
             Cast::Numbers(Numbers { count: number_count, out_of_bounds, .. })
-            | Cast::Times(Times {
+            | Cast::Times(TimeColumn {
                 numbers: Numbers { count: number_count, out_of_bounds, .. },
                 ..
             }) if is_clamped(spec, name) => {
@@ -220,7 +220,7 @@ impl Numbers {
     }
 }
 
-impl Times {
+impl TimeColumn {
     fn find(&mut self, text: &[u8], zone: &Zone) -> Number {
         if let Some(number) = self.cache.get(text) {
             return *number;

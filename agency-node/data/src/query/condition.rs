@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use tributary_job::query::{Column, Comparison, Filter, QuerySpec, Truth};
+use tributary_job::query::{Column, Comparison, Filter, QuerySpec, SqlBool};
 
 use super::cells::CellValue;
 
@@ -55,21 +55,21 @@ impl Condition {
     }
 
     /// Evaluates the condition without short-circuiting.
-    pub(super) fn evaluate(&self, row: &[CellValue]) -> Truth {
+    pub(super) fn evaluate(&self, row: &[CellValue]) -> SqlBool {
         match self {
-            Self::All(parts) => Truth::all(parts.iter().map(|part| part.evaluate(row))),
-            Self::Any(parts) => Truth::any(parts.iter().map(|part| part.evaluate(row))),
+            Self::All(parts) => SqlBool::all(parts.iter().map(|part| part.evaluate(row))),
+            Self::Any(parts) => SqlBool::any(parts.iter().map(|part| part.evaluate(row))),
             Self::Not(part) => !part.evaluate(row),
             Self::Compare(column, comparison, operand) => match value_at(row, *column) {
-                CellValue::Number(number) => Truth::from_bool(comparison.holds(number, *operand)),
-                _ => Truth::Unknown,
+                CellValue::Number(number) => SqlBool::from_bool(comparison.holds(number, *operand)),
+                _ => SqlBool::Unknown,
             },
             Self::In(column, accepted) => match value_at(row, *column) {
-                CellValue::Missing => Truth::Unknown,
-                CellValue::Listed(value) => Truth::from_bool(accepted.get(value) == Some(&true)),
-                CellValue::Number(_) | CellValue::Other => Truth::No,
+                CellValue::Missing => SqlBool::Unknown,
+                CellValue::Listed(value) => SqlBool::from_bool(accepted.get(value) == Some(&true)),
+                CellValue::Number(_) | CellValue::Other => SqlBool::No,
             },
-            Self::Missing(column) => Truth::from_bool(value_at(row, *column) == CellValue::Missing),
+            Self::Missing(column) => SqlBool::from_bool(value_at(row, *column) == CellValue::Missing),
         }
     }
 }

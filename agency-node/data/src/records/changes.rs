@@ -24,7 +24,7 @@ const QUICK_ROWS: (u64, u64) = (20, 10_000);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
     /// The first rows, which takes a fraction of a second.
-    Quick,
+    FirstRows,
     /// All rows.
     Full,
 }
@@ -67,7 +67,7 @@ impl Records {
         };
         let width = table.names().map_or(1, |names| names.len().max(1)) as u64;
         let limit = match extent {
-            Extent::Quick => (QUICK_CELLS / width).clamp(QUICK_ROWS.0, QUICK_ROWS.1),
+            Extent::FirstRows => (QUICK_CELLS / width).clamp(QUICK_ROWS.0, QUICK_ROWS.1),
             Extent::Full => u64::MAX,
         };
         let mut table = ReadableRows { table, limit, rows: 0, unreadable: 0 };
@@ -143,7 +143,7 @@ impl Records {
         for ambiguity in found.ambiguous.iter().filter(|ambiguity| is_selected(&ambiguity.column)) {
             // Two-digit years count as a change only if a type was stored for the column at registration.
             let is_change = match ambiguity.setting {
-                Setting::Decimal | Setting::Date | Setting::Truth => true,
+                Setting::Decimal | Setting::Date | Setting::BooleanLetters => true,
                 Setting::FirstYear => self.mapping.column_type(&ambiguity.column).is_some(),
                 Setting::Type => false,
             };
@@ -249,7 +249,7 @@ mod tests {
         assert_eq!(records.format_changes(Extent::Full).changed, [""; 0], "{before}");
         std::fs::write(&path, after).unwrap();
         let found = records.format_changes(Extent::Full);
-        assert_eq!(records.format_changes(Extent::Quick), found);
+        assert_eq!(records.format_changes(Extent::FirstRows), found);
         found
     }
 

@@ -38,7 +38,7 @@ pub enum Source {
     /// A file of this format.
     Format(Format),
     /// An external source, such as a database, that is described by the file at the dataset's path.
-    Origin(Arc<dyn Origin>),
+    External(Arc<dyn Origin>),
 }
 
 /// A source of rows outside the file system, such as a database. Its methods take the path of a file that describes it.
@@ -95,10 +95,10 @@ impl Records {
     /// If the database cannot be read to the end, or there is no room for its rows.
     pub fn snapshot(&self) -> Result<Self, DataError> {
         let mut records = self.clone();
-        if let Source::Origin(origin) = &self.source
+        if let Source::External(origin) = &self.source
             && let Some(fetched) = origin.fetch(&self.path)?
         {
-            records.source = Source::Origin(fetched);
+            records.source = Source::External(fetched);
         }
         Ok(records)
     }
@@ -309,7 +309,7 @@ impl Records {
 
     /// Returns whether the records are in an external source that the file only describes.
     fn is_external(&self) -> bool {
-        matches!(self.source, Source::Origin(_))
+        matches!(self.source, Source::External(_))
     }
 
     /// Returns a human-readable summary of the format and mapping.
@@ -322,7 +322,7 @@ impl Records {
         let format = match &self.source {
             Source::File => self.mapping.read_options(&self.path).format.name(),
             Source::Format(format) => format.name(),
-            Source::Origin(origin) => origin.name(),
+            Source::External(origin) => origin.name(),
         };
         format!("{format}{mapped}")
     }
@@ -338,7 +338,7 @@ impl Records {
     /// If it cannot be opened.
     pub fn open(&self) -> Result<Box<dyn Table>, DataError> {
         match &self.source {
-            Source::Origin(origin) => origin.open(&self.path),
+            Source::External(origin) => origin.open(&self.path),
             Source::File | Source::Format(_) => source::open(&self.path, self.read_options()),
         }
     }

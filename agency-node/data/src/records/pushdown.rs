@@ -22,7 +22,7 @@ impl Records {
         rng: &mut R,
     ) -> Result<QueryOutcome, DataError> {
         spec.person.iter().try_for_each(|person| self.mapping.check_person(&person.column))?;
-        if let Source::Origin(origin) = &self.source
+        if let Source::External(origin) = &self.source
             && let Some(mut database) = origin.database(&self.path)?
         {
             check_hidden(spec, hidden)?;

@@ -57,7 +57,7 @@ impl ApprovalSubject<'_> {
             match self.validate_approval(policy, consent, signed).map_err(ApprovalLapse::from) {
                 Ok(approval) if approval.own_networks || !with_networks => valid.push(approval),
                 Ok(_) => {}
-                Err(ApprovalLapse::Void(reason)) => problems.push(reason),
+                Err(ApprovalLapse::Invalid(reason)) => problems.push(reason),
                 Err(ApprovalLapse::Unreadable { why: reason, expires }) => {
                     unreadable.push((reason, expires))
                 }
@@ -99,7 +99,7 @@ impl ApprovalSubject<'_> {
         if !names.is_empty() {
             problems.insert(0, self.describe_missing(policy, &names, required));
         }
-        Err(ApprovalLapse::Void(if problems.is_empty() {
+        Err(ApprovalLapse::Invalid(if problems.is_empty() {
             self.describe_awaited_stewards(policy, consent)
         } else {
             problems.join("; ")
@@ -141,7 +141,7 @@ impl ApprovalSubject<'_> {
             {
                 Ok(_) => None,
                 Err(
-                    ApprovalLapse::Void(reason) | ApprovalLapse::Unreadable { why: reason, .. },
+                    ApprovalLapse::Invalid(reason) | ApprovalLapse::Unreadable { why: reason, .. },
                 ) => Some(reason),
             };
             let Approval { steward, issued, expires, dataset_version, .. } = statement;

@@ -14,7 +14,7 @@ use crate::policy::RosterTrust;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PinStatus {
     /// The member is this agency.
-    Own,
+    ThisAgency,
     /// The member's key matches the pinned one.
     Pinned,
     /// No key is pinned for the member.
@@ -54,7 +54,7 @@ pub fn fingerprint_of(entry: &RosterEntry) -> String {
 /// Returns the pin status of a roster member.
 pub fn pin_status(consent: &Consent, own_agency: &str, entry: &RosterEntry) -> PinStatus {
     if entry.agency == own_agency {
-        return PinStatus::Own;
+        return PinStatus::ThisAgency;
     }
     match consent.peers.get(&entry.agency) {
         None => PinStatus::Unknown,
@@ -77,7 +77,7 @@ pub fn check_roster(
     for entry in &manifest.roster {
         let (agency, fingerprint) = (entry.agency.clone(), fingerprint_of(entry));
         match (pin_status(consent, own_agency, entry), trust) {
-            (PinStatus::Own | PinStatus::Pinned, _)
+            (PinStatus::ThisAgency | PinStatus::Pinned, _)
             | (PinStatus::Unknown, RosterTrust::Aggregator) => {}
             (PinStatus::Unknown, RosterTrust::FirstUse) => {
                 new_pins.push(NewPin { agency, fingerprint })

@@ -24,7 +24,7 @@ const MAX_CLOCK_SKEW: Duration = Duration::minutes(10);
 #[derive(Debug)]
 pub(super) enum ApprovalLapse {
     /// The approval is invalid, so a data steward has to decide.
-    Void(String),
+    Invalid(String),
     /// The dataset cannot be read, so its version is unknown. The approval is otherwise valid.
     Unreadable {
         /// The problem and its remedy.
@@ -39,7 +39,7 @@ impl From<ApprovalError> for ApprovalLapse {
         let why = error.to_string();
         match error {
             ApprovalError::DatasetUnreadable { expires, .. } => Self::Unreadable { why, expires },
-            _ => Self::Void(why),
+            _ => Self::Invalid(why),
         }
     }
 }

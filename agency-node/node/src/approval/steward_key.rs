@@ -79,7 +79,7 @@ pub enum KeyFileError {
         "the passphrase has {found} bytes, at least {MIN_PASSPHRASE_BYTES} are needed; --no-passphrase leaves the key file \
          unencrypted, readable only by its owner"
     )]
-    Short {
+    PassphraseTooShort {
         /// The passphrase's length in bytes.
         found: usize,
     },
@@ -195,7 +195,7 @@ impl StewardKey {
         match passphrase {
             None => fields.secret = Some(hex::encode(&*pkcs8)),
             Some(passphrase) if passphrase.len() < MIN_PASSPHRASE_BYTES => {
-                return Err(KeyFileError::Short { found: passphrase.len() });
+                return Err(KeyFileError::PassphraseTooShort { found: passphrase.len() });
             }
             Some(passphrase) => {
                 let mut salt = [0; 16];
@@ -319,7 +319,7 @@ mod tests {
             read(&excessive_iterations, Some("x")),
             Err(KeyFileError::Malformed { .. })
         ));
-        assert!(matches!(key.to_text(Some("short"), 1000), Err(KeyFileError::Short { found: 5 })));
+        assert!(matches!(key.to_text(Some("short"), 1000), Err(KeyFileError::PassphraseTooShort { found: 5 })));
     }
 
     #[test]

@@ -363,7 +363,7 @@ mod tests {
     use crate::budget_ledger::BudgetLimit;
     use crate::engine::StateChange;
     use crate::fixtures::{charge, cost, enrolled_data_dir};
-    use crate::state::storage::Durable as _;
+    use crate::state::storage::DurableStore as _;
     use tributary_job::Operation;
 
     /// Charges job `j` for each uncharged round below `rounds`. Registers the dataset's budget first if necessary.

@@ -52,7 +52,7 @@ impl FormatWatch {
         }
         let (dataset, records) = (self.dataset.clone(), records.clone());
         let compare = move || {
-            for warning in warnings(&dataset, &records, Extent::Quick) {
+            for warning in warnings(&dataset, &records, Extent::FirstRows) {
                 tracing::warn!("dataset {dataset}: {warning}");
             }
         };

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_works_once_and_a_guess_does_not_use_it_up() {
+    fn link_is_single_use_and_survives_a_wrong_guess() {
         let (link, secret) = Link::generate().unwrap();
         assert!(!link.redeem("") && !link.redeem(&"0".repeat(64)));
         assert!(link.redeem(&secret) && !link.redeem(&secret));

@@ -151,7 +151,7 @@ impl DeskServer {
 fn router(desk: Arc<Desk>) -> Router {
     let auth_routes = match desk.authentication {
         Authentication::Link(_) => {
-            Router::new().route(ENTER_PATH, get(pages::enter::link_page).post(pages::enter::enter))
+            Router::new().route(ENTER_PATH, get(pages::link_sign_in::link_page).post(pages::link_sign_in::enter))
         }
         Authentication::SignIn(_) => service::routes()
             .route(service::passkey::PAGE, get(service::passkey::page))
@@ -163,7 +163,7 @@ fn router(desk: Arc<Desk>) -> Router {
     };
     auth_routes
         .route(STYLE_PATH, get(|| async { web::stylesheet_response(SITE_STYLE) }))
-        .route(LEAVE_PATH, post(pages::enter::leave).get(web::ignore_sign_out_get))
+        .route(LEAVE_PATH, post(pages::link_sign_in::leave).get(web::ignore_sign_out_get))
         .route("/", get(pages::home::page))
         .route("/requests", get(pages::requests::page))
         .route("/requests/{hash}", get(pages::request::page).post(pages::decision::decide))

@@ -26,11 +26,11 @@ use crate::renewal::CertificateRenewal;
 use crate::session::{self, OperatorState, SessionEnd, SessionResources};
 use crate::state::disk;
 use crate::state::gate::Gate;
-use crate::state::halt::Marks;
+use crate::state::halt::HeadHasher;
 use crate::state::ledger_handover;
 use crate::state::lock::DirLock;
 use crate::state::storage::Storage;
-use crate::stop::{self, Stopping, stop_requested};
+use crate::stop::{self, ShutdownSignal, stop_requested};
 
 /// Runs until SIGTERM or Ctrl-C.
 ///
@@ -127,7 +127,7 @@ async fn maintain_session(
     config: &Config,
     engine: &mut Engine,
     (storage, operator): (&Storage, &mut OperatorState),
-    (metrics, stop): (&Metrics, &mut Stopping),
+    (metrics, stop): (&Metrics, &mut ShutdownSignal),
 ) -> anyhow::Result<LoopExit> {
     let _notifications = NotificationTasks::start(dir, config, storage, &metrics.follow).await?;
     let heartbeat = Duration::from_secs(config.heartbeat_seconds);
@@ -139,7 +139,7 @@ async fn maintain_session(
         tracing::info!(%proxy, "connecting to the aggregator through a proxy");
     }
     let options = ClientOptions { proxy, ..ClientOptions::default() };
-    let mut gate = Gate::new(Marks::load(storage).await?);
+    let mut gate = Gate::new(HeadHasher::load(storage).await?);
     let mut rng = SecretRng::from_os()?;
     if let Some(why) = storage.halt().await?.and_then(|halt| halt.why) {
         return Ok(wait_while_halted(&why, dir, metrics, stop).await);
@@ -263,7 +263,7 @@ async fn wait_while_halted(
     why: &str,
     dir: &DataDir,
     metrics: &Metrics,
-    stop: &mut Stopping,
+    stop: &mut ShutdownSignal,
 ) -> LoopExit {
     metrics.set_offline(why);
     tracing::error!(reason = %why, "no session until this node's operator acts");

@@ -18,8 +18,8 @@ use crate::policy_file::{PolicyError, PolicyWatcher};
 use crate::session::OperatorState;
 use crate::state::audit::{self, Event};
 use crate::state::disk::Outage;
-use crate::state::storage::{Change, Durable as _, Storage};
-use crate::stop::{Stopping, stop_requested};
+use crate::state::storage::{Change, DurableStore as _, Storage};
+use crate::stop::{ShutdownSignal, stop_requested};
 
 /// Interval for rechecking an unusable policy.
 const POLICY_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -77,7 +77,7 @@ impl Node {
         settings: &NodeSettings<'_>,
         error: anyhow::Error,
         outage: &mut Outage,
-        metrics_and_stop: (&Metrics, &mut Stopping),
+        metrics_and_stop: (&Metrics, &mut ShutdownSignal),
     ) -> anyhow::Result<Option<Self>> {
         // Keep the database open so that commands can still read it, and free the datasets' memory for the reload.
         let Self { engine, storage, operator } = self;
@@ -93,7 +93,7 @@ impl Node {
     pub(super) async fn reopen(
         settings: &NodeSettings<'_>,
         outage: &mut Outage,
-        metrics_and_stop: (&Metrics, &mut Stopping),
+        metrics_and_stop: (&Metrics, &mut ShutdownSignal),
     ) -> anyhow::Result<Option<Self>> {
         match Self::open(settings).await {
             Ok(node) => Ok(Some(node)),
@@ -107,7 +107,7 @@ impl Node {
         settings: &NodeSettings<'_>,
         (mut open_storage, mut error): (Option<Storage>, anyhow::Error),
         outage: &mut Outage,
-        (metrics, stop): (&Metrics, &mut Stopping),
+        (metrics, stop): (&Metrics, &mut ShutdownSignal),
     ) -> anyhow::Result<Option<Self>> {
         loop {
             let is_resolved = if let Some(problem) = outage.diagnose(&error) {
@@ -143,7 +143,7 @@ impl Node {
 }
 
 /// Waits until the policy is usable. Returns `false` if the node is asked to stop first.
-async fn wait_for_policy(settings: &NodeSettings<'_>, stop: &mut Stopping) -> bool {
+async fn wait_for_policy(settings: &NodeSettings<'_>, stop: &mut ShutdownSignal) -> bool {
     while settings.dir.policy(settings.config).is_err() {
         tokio::select! {
             () = stop_requested(stop) => return false,

@@ -3,7 +3,7 @@
 
 use super::SessionResources;
 use crate::state::ledger_handover;
-use crate::stop::Stopping;
+use crate::stop::ShutdownSignal;
 
 /// Hands the ledger to the command, and then applies the command's changes to the engine. Returns `false` if the daemon
 /// is asked to stop before the command has finished. The daemon then lacks the ledger's lock and must write nothing
@@ -12,7 +12,7 @@ use crate::stop::Stopping;
 /// # Errors
 /// Fails on storage errors, or if the stored ledger no longer starts with the entries that the engine had before the
 /// pause.
-pub async fn pause(resources: SessionResources<'_>, stop: &mut Stopping) -> anyhow::Result<bool> {
+pub async fn pause(resources: SessionResources<'_>, stop: &mut ShutdownSignal) -> anyhow::Result<bool> {
     let SessionResources { engine, storage, operator, gate, directory: (dir, lock), .. } =
         resources;
     // Flush first, because the command appends after the last durable entry.

@@ -32,11 +32,11 @@ use crate::data_dir::DataDir;
 use crate::engine::{Engine, Output};
 use crate::monitoring::metrics::Metrics;
 use crate::state::gate::Gate;
-use crate::state::halt::{self, Halt, Marks};
+use crate::state::halt::{self, Halt, HeadHasher};
 use crate::state::ledger_handover;
 use crate::state::lock::DirLock;
 use crate::state::storage::{Storage, StorageError};
-use crate::stop::{Stop, Stopping, immediate_stop_requested, stop_requested};
+use crate::stop::{Stop, ShutdownSignal, immediate_stop_requested, stop_requested};
 
 /// Interval for checking the data stewards' decisions and the policy's permitted hours, and for flushing deferred
 /// writes.
@@ -94,7 +94,7 @@ pub async fn run(
     resources: SessionResources<'_>,
     heartbeat: Duration,
     certificate_renewed: watch::Receiver<bool>,
-    stop: &mut Stopping,
+    stop: &mut ShutdownSignal,
 ) -> anyhow::Result<SessionEnd> {
     let SessionResources { engine, storage, operator, gate, metrics, directory } = resources;
     operator.refresh(engine, storage).await?;
@@ -162,7 +162,7 @@ async fn read_close_reason(
                 return classify_refusal(&refused, storage).await.map(Some);
             }
             Ok(ToNode::KnownLedger(reported_ledger)) => {
-                let marks = Marks::load(storage).await?;
+                let marks = HeadHasher::load(storage).await?;
                 if let Some(why) =
                     halt::check(storage, &marks, reported_ledger, own_entries).await?
                 {
@@ -201,7 +201,7 @@ async fn exchange_frames(
     SessionResources { engine, storage, operator, gate, metrics, directory: (dir, lock) }: SessionResources<'_>,
     heartbeat: Duration,
     mut certificate_renewed: watch::Receiver<bool>,
-    stop: &mut Stopping,
+    stop: &mut ShutdownSignal,
 ) -> anyhow::Result<SessionEnd> {
     let mut heartbeat_timer = tokio::time::interval(heartbeat);
     let mut poll = tokio::time::interval(POLL_INTERVAL);
@@ -282,7 +282,7 @@ async fn exchange_frames(
             ToNode::Refused(refused) => Some(refused.clone()),
             ToNode::KnownLedger(reported_ledger) => {
                 gate.write_all(storage).await?;
-                let (marks, own) = (Marks::load(storage).await?, engine.ledger().head().length);
+                let (marks, own) = (HeadHasher::load(storage).await?, engine.ledger().head().length);
                 if let Some(why) = halt::check(storage, &marks, *reported_ledger, own).await? {
                     return Ok(SessionEnd::Halted(why));
                 }

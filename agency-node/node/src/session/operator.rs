@@ -11,7 +11,7 @@ use crate::engine::{Engine, Now};
 use crate::policy_file::PolicyWatcher;
 use crate::state::audit::Event;
 use crate::state::clock::Clock;
-use crate::state::storage::{DatasetRow, Durable, Storage, StorageError};
+use crate::state::storage::{DatasetRow, DurableStore, Storage, StorageError};
 
 /// Maximum interval between reloads of the operator's and data stewards' decisions, even if the database reports no
 /// change.

@@ -11,18 +11,18 @@ use tributary_wire::v1::NodeFrame;
 use super::SessionEnd;
 use crate::engine::{Engine, Now, Output, StateChange};
 use crate::state::gate::Gate;
-use crate::state::storage::Durable;
+use crate::state::storage::DurableStore;
 #[cfg(doc)]
 use crate::state::storage::Write;
-use crate::stop::{Stopping, immediate_stop_requested};
+use crate::stop::{ShutdownSignal, immediate_stop_requested};
 
 /// Processes outputs in order, and reports whether the session ended meanwhile. Everything is persisted regardless, so
 /// a lost connection may leave a charge without an upload, but never an upload without a charge.
 pub(crate) async fn process_outputs(
     engine: &mut Engine,
     (outputs, now): (Vec<Output>, &Now),
-    storage: &impl Durable,
-    (gate, to_server, stop): (&mut Gate, &mpsc::Sender<NodeFrame>, &mut Stopping),
+    storage: &impl DurableStore,
+    (gate, to_server, stop): (&mut Gate, &mpsc::Sender<NodeFrame>, &mut ShutdownSignal),
 ) -> anyhow::Result<Option<SessionEnd>> {
     let mut ended = None;
     for output in outputs {
@@ -82,7 +82,7 @@ fn handle_local_output(gate: &mut Gate, now: &Now, output: Output) {
 pub(super) async fn send(
     to_server: &mpsc::Sender<NodeFrame>,
     frame: FromNode,
-    stop: &mut Stopping,
+    stop: &mut ShutdownSignal,
 ) -> Option<SessionEnd> {
     tokio::select! {
         () = immediate_stop_requested(stop) => Some(SessionEnd::Stopped),

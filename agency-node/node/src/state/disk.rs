@@ -9,7 +9,7 @@ use tributary_daemon::data_dir::disk;
 
 use crate::state::gate::NotCharged;
 use crate::state::storage::StorageError;
-use crate::stop::{Stopping, stop_requested};
+use crate::stop::{ShutdownSignal, stop_requested};
 
 /// Interval for polling an unwritable disk.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -72,7 +72,7 @@ impl Outage {
     }
 
     /// Waits until the folder is writable. Returns `false` if the node is asked to stop first.
-    pub async fn wait(&mut self, stop: &mut Stopping) -> bool {
+    pub async fn wait(&mut self, stop: &mut ShutdownSignal) -> bool {
         let recurred = self.last_end.is_some_and(|ended_at| ended_at.elapsed() < MAX_RETRY_DELAY);
         self.pause =
             if recurred { (self.pause * 2).min(MAX_RETRY_DELAY) } else { self.poll_interval };

@@ -12,8 +12,8 @@ use tributary_wire::session::FromNode;
 use crate::budget_ledger::entry::CHARGED;
 use crate::engine::{Engine, Now, StateChange};
 use crate::state::audit::Event;
-use crate::state::halt::{Marks, ReportedHead};
-use crate::state::storage::{Durable, StorageError, Write};
+use crate::state::halt::{HeadHasher, ReportedHead};
+use crate::state::storage::{DurableStore, StorageError, Write};
 
 /// Maximum number of deferred writes. One round defers the ledger entry that marks its upload as sent, a checkpoint,
 /// its state and an audit event. The limit keeps an aggregator from exhausting the node's memory.
@@ -57,7 +57,7 @@ pub struct NotCharged(String);
 
 impl Gate {
     /// Creates a gate that also reports the ledger's head to the aggregator.
-    pub fn new(marks: Marks) -> Self {
+    pub fn new(marks: HeadHasher) -> Self {
         Self { reported_head: ReportedHead::new(marks), ..Self::default() }
     }
 
@@ -76,7 +76,7 @@ impl Gate {
     ///
     /// # Errors
     /// Fails if the writes cannot be stored.
-    pub async fn write_due(&mut self, storage: &impl Durable) -> Result<(), StorageError> {
+    pub async fn write_due(&mut self, storage: &impl DurableStore) -> Result<(), StorageError> {
         let is_due = self.unwritten.len() > MAX_DEFERRED_WRITES
             || self.unwritten.iter().any(|unwritten| !unwritten.as_write().is_deferrable());
         if is_due { self.write_all(storage).await } else { Ok(()) }
@@ -86,7 +86,7 @@ impl Gate {
     ///
     /// # Errors
     /// Fails if the writes cannot be stored.
-    pub async fn write_all(&mut self, storage: &impl Durable) -> Result<(), StorageError> {
+    pub async fn write_all(&mut self, storage: &impl DurableStore) -> Result<(), StorageError> {
         let unwritten = std::mem::take(&mut self.unwritten);
         if unwritten.is_empty() {
             return Ok(());
@@ -108,7 +108,7 @@ impl Gate {
     pub async fn ledger_update(
         &mut self,
         engine: &mut Engine,
-        storage: &impl Durable,
+        storage: &impl DurableStore,
     ) -> Result<Option<FromNode>, StorageError> {
         self.write_all(storage).await?;
         Ok(self.reported_head.next_update(engine.ledger()).map(FromNode::Ledger))

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::state::lock::{DirLock, LockError, is_daemon, is_ledger_held};
-use crate::stop::{Stopping, immediate_stop_requested, stop_requested};
+use crate::stop::{ShutdownSignal, immediate_stop_requested, stop_requested};
 
 /// The request file in the data directory.
 const REQUEST_FILE: &str = "node.wanted";
@@ -133,7 +133,7 @@ fn clear_pause_request(dir: &Path) {
 
 /// Lends the ledger until the waiting commands have finished. Returns `false`, without the lock, if the daemon is asked
 /// to stop before they have finished.
-pub async fn pause(dir: &Path, lock: &mut DirLock, stop: &mut Stopping) -> bool {
+pub async fn pause(dir: &Path, lock: &mut DirLock, stop: &mut ShutdownSignal) -> bool {
     lock.lend_ledger();
     let lent_at = Instant::now();
     loop {
@@ -176,7 +176,7 @@ pub async fn requested(dir: &Path) {
 ///
 /// # Errors
 /// Fails if the lock file cannot be accessed.
-pub async fn reacquire(dir: &Path, stop: &mut Stopping) -> Result<Option<DirLock>, LockError> {
+pub async fn reacquire(dir: &Path, stop: &mut ShutdownSignal) -> Result<Option<DirLock>, LockError> {
     let mut unlocked_since = Instant::now();
     loop {
         tokio::select! {

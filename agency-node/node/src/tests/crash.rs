@@ -223,7 +223,7 @@ fn two_jobs_go_on_after_a_crash_at_any_step_of_either() {
 }
 
 #[test]
-fn a_daemon_that_sends_before_it_writes_would_be_noticed() {
+fn sending_before_persisting_is_detected() {
     let mut machine = Machine::with_driver(None, send_first_driver);
     machine.run_scenario();
     assert!(!machine.disk.0.lock().unwrap().uncharged_frames.is_empty());

@@ -16,7 +16,7 @@ use crate::fixtures::{Federation, JOB, now, persisted_ledger_entries, stored_job
 use crate::session::{SessionEnd, process_outputs};
 use crate::state::gate::Gate;
 use crate::state::ledger_head::{LedgerHeadError, LedgerHeadFile, head_after};
-use crate::state::storage::{Durable, StorageError, Write};
+use crate::state::storage::{DurableStore, StorageError, Write};
 
 /// The durable state and the crash schedule.
 #[derive(Default)]
@@ -104,7 +104,7 @@ impl Disk {
     }
 }
 
-impl Durable for SharedDisk {
+impl DurableStore for SharedDisk {
     async fn write(&self, writes: &[Write<'_>]) -> Result<(), StorageError> {
         self.0.lock().unwrap().write(writes)
     }

@@ -37,7 +37,7 @@ pub(super) struct Start {
 
 /// The answer to [`Start`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Started {
+pub(super) enum StartReply {
     /// The program is ready.
     Ready {
         /// A description of the compute device.

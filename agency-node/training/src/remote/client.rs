@@ -21,7 +21,7 @@ use crate::trainer::{
 
 use super::call::{Answer, Call, Method, Network, Refusal, Usage};
 use super::descent::PackedBatches;
-use super::program::Process;
+use super::program::ProcessPool;
 use super::{NAME, frame};
 
 /// Relative tolerance for the check that the norm of a clipped sum is at most the number of privacy units times the
@@ -34,7 +34,7 @@ const MAX_LOADING_REPORTS: usize = 16;
 /// The client for one neural network in a trainer program.
 #[derive(Debug)]
 pub struct RemoteTrainer {
-    process: Arc<Process>,
+    process: Arc<ProcessPool>,
     network: Network,
     dimension: usize,
     outputs: usize,
@@ -72,7 +72,7 @@ impl RemoteTrainer {
     /// # Errors
     /// The network cannot be built, or the process fails.
     pub fn open(
-        process: Arc<Process>,
+        process: Arc<ProcessPool>,
         model: &ModelSpec,
         inputs: usize,
         outputs: usize,
@@ -87,7 +87,7 @@ impl RemoteTrainer {
     ///
     /// # Errors
     /// The network cannot be built, or the process fails.
-    pub fn open_network(process: Arc<Process>, network: Network) -> Result<Self, TrainerError> {
+    pub fn open_network(process: Arc<ProcessPool>, network: Network) -> Result<Self, TrainerError> {
         let (inputs, outputs) = (network.inputs, network.outputs);
         let expected_dimension =
             ParameterLayout::from_model(&network.model, inputs, outputs).total();

@@ -29,7 +29,7 @@ pub use call::{Network, Usage};
 pub use client::RemoteTrainer;
 pub use confinement::Confinement;
 pub use find::{PROGRAM, TRANSFORMERS_PROGRAM, transformers_program};
-pub use program::{Library, Process, Program, TrainerStatus, exec_trainer};
+pub use program::{Library, ProcessPool, Program, TrainerStatus, exec_trainer};
 pub use server::{Backend, serve};
 pub use split::SplitTrainer;
 

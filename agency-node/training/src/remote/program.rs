@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use crate::compute::{Compute, Device, Precision, has_cuda};
 
-use super::call::{Start, Started, VERSION};
+use super::call::{Start, StartReply, VERSION};
 use super::confinement::Confinement;
 use super::find::{self, Libtorch};
 use super::frame;
@@ -96,7 +96,7 @@ pub struct TrainerStatus {
 /// A pool of processes that all run the same trainer program. The default pool size is one. Each process serves one
 /// call at a time.
 #[derive(Debug)]
-pub struct Process {
+pub struct ProcessPool {
     program: Program,
     first: Mutex<State>,
     /// The processes other than `first`.
@@ -124,7 +124,7 @@ struct Connection {
     info: TrainerStatus,
 }
 
-impl Process {
+impl ProcessPool {
     /// Creates a pool of one process, which starts with the first call.
     pub fn new(program: Program) -> Self {
         Self { program, first: Mutex::default(), others: Vec::new(), queue: Queue::default() }
@@ -263,16 +263,16 @@ impl Connection {
         };
         let answer = set_timeouts(&stream, start_timeout)
             .and_then(|()| frame::write(&mut stream, &start, &[]))
-            .and_then(|()| frame::read::<Started>(&mut stream))
+            .and_then(|()| frame::read::<StartReply>(&mut stream))
             .and_then(|answer| answer.ok_or_else(|| ErrorKind::UnexpectedEof.into()))
             .and_then(|answer| set_timeouts(&stream, program.timeout).map(|()| answer));
         let info = TrainerStatus::default();
         let connection = Self { child: Some(child), stream, _liveness: Some(liveness), info };
         match answer {
-            Ok(Started::Ready { device, sandbox, gpus }) => {
+            Ok(StartReply::Ready { device, sandbox, gpus }) => {
                 Ok(Self { info: TrainerStatus { device, sandbox, gpus }, ..connection })
             }
-            Ok(Started::Failed(problem)) => {
+            Ok(StartReply::Failed(problem)) => {
                 connection.terminate();
                 Err(format!("{}: {problem}", path.display()))
             }
@@ -312,7 +312,7 @@ impl Drop for State {
     }
 }
 
-/// Replaces this process with the trainer program, in the environment that [`Process`] would give it.
+/// Replaces this process with the trainer program, in the environment that [`ProcessPool`] would give it.
 /// `simulate trainer` uses this to provide a trainer to a caller on another machine. Standard input and output must be
 /// the program's sockets. Returns only on failure, with the error message.
 pub fn exec_trainer(compute: &Compute) -> String {

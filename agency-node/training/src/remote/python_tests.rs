@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{Confinement, Library, Process, Program};
+use super::{Confinement, Library, ProcessPool, Program};
 use crate::Compute;
 
 fn python_folder() -> PathBuf {
@@ -89,7 +89,7 @@ fn missing_python_packages_are_named_with_the_command_that_installs_them() {
         assets: None,
         timeout: Duration::from_secs(60),
     };
-    let problem = Process::new(program).ensure_running().unwrap_err();
+    let problem = ProcessPool::new(program).ensure_running().unwrap_err();
     assert!(problem.contains("torch, transformers, peft"), "{problem}");
     assert!(problem.contains("pip install \"tributary-federated[transformers]\""), "{problem}");
 }

@@ -12,7 +12,7 @@ use crate::compute::Compute;
 use crate::trainer::{Batches, ClippedSum, Trainer, TrainerError};
 use tributary_data::Assets;
 
-use super::call::{Answer, Call, Method, Network, Refusal, Start, Started, VERSION};
+use super::call::{Answer, Call, Method, Network, Refusal, Start, StartReply, VERSION};
 use super::descent::ReceivedBatches;
 use super::frame;
 
@@ -47,12 +47,12 @@ pub fn serve(mut stream: UnixStream, backend: &mut dyn Backend) -> io::Result<()
     let started = if start.version == VERSION {
         let assets = start.assets.map_or_else(Assets::none, Assets::new);
         match backend.start(&start.compute, &assets) {
-            Ok((device, sandbox)) => Started::Ready { device, sandbox, gpus: 0 },
-            Err(problem) => Started::Failed(problem),
+            Ok((device, sandbox)) => StartReply::Ready { device, sandbox, gpus: 0 },
+            Err(problem) => StartReply::Failed(problem),
         }
     } else {
         let requested = start.version;
-        Started::Failed(format!(
+        StartReply::Failed(format!(
             "the trainer uses protocol version {VERSION}, but version {requested} was requested"
         ))
     };

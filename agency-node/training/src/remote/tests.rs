@@ -37,10 +37,10 @@ impl Backend for ReferenceBackend {
 }
 
 /// Returns a process whose socket is served by `peer`. The startup handshake is skipped.
-fn with_peer(peer: impl FnOnce(UnixStream) + Send + 'static) -> Arc<Process> {
+fn with_peer(peer: impl FnOnce(UnixStream) + Send + 'static) -> Arc<ProcessPool> {
     let (client_socket, server_socket) = UnixStream::pair().unwrap();
     thread::spawn(move || peer(server_socket));
-    Arc::new(Process::connected(client_socket))
+    Arc::new(ProcessPool::connected(client_socket))
 }
 
 /// Returns a remote trainer with one output logit that fine-tunes adapters on an encoder stored in `assets`.
@@ -53,7 +53,7 @@ pub(crate) fn remote_text_trainer(
     RemoteTrainer::open(serve_in_thread(assets.clone()), &model, context, 1).unwrap()
 }
 
-fn serve_in_thread(assets: Assets) -> Arc<Process> {
+fn serve_in_thread(assets: Assets) -> Arc<ProcessPool> {
     let (mut client_socket, server_socket) = UnixStream::pair().unwrap();
     thread::spawn(move || serve(server_socket, &mut ReferenceBackend(assets)));
     let version = call::VERSION;
@@ -65,9 +65,9 @@ fn serve_in_thread(assets: Assets) -> Arc<Process> {
         gpu: 0,
     };
     frame::write(&mut client_socket, &start, &[]).unwrap();
-    let started = frame::read::<call::Started>(&mut client_socket).unwrap();
-    assert!(matches!(started, Some(call::Started::Ready { .. })));
-    Arc::new(Process::connected(client_socket))
+    let started = frame::read::<call::StartReply>(&mut client_socket).unwrap();
+    assert!(matches!(started, Some(call::StartReply::Ready { .. })));
+    Arc::new(ProcessPool::connected(client_socket))
 }
 
 #[test]
@@ -90,8 +90,8 @@ fn protocol_version_mismatch_is_reported() {
         gpu: 0,
     };
     frame::write(&mut client_socket, &start, &[]).unwrap();
-    let answer = frame::read::<call::Started>(&mut client_socket).unwrap();
-    assert!(matches!(answer, Some(call::Started::Failed(why)) if why.contains("999")));
+    let answer = frame::read::<call::StartReply>(&mut client_socket).unwrap();
+    assert!(matches!(answer, Some(call::StartReply::Failed(why)) if why.contains("999")));
 }
 
 /// Responses are validated before use.

@@ -18,7 +18,7 @@ pub use machine::Machine;
 
 use crate::compute::{Compute, Device};
 use crate::reference::{ReferenceTrainer, image_trainer, text_trainer};
-use crate::remote::{PROGRAM, Process, RemoteTrainer, TRANSFORMERS_PROGRAM};
+use crate::remote::{PROGRAM, ProcessPool, RemoteTrainer, TRANSFORMERS_PROGRAM};
 use crate::survival::cox::CoxTrainer;
 use crate::trainer::Trainer;
 use crate::trees::TreesTrainer;
@@ -117,7 +117,7 @@ pub fn make_trainer(
     (model, data): (&ModelSpec, &DataSpec),
     compute: &Compute,
     assets: &Assets,
-    process: impl FnOnce() -> Arc<Process>,
+    process: impl FnOnce() -> Arc<ProcessPool>,
 ) -> Result<Box<dyn Trainer>, String> {
     let (inputs, outputs) = (data.input_width(), data.output_width());
     match model.family().trained_by() {
@@ -218,7 +218,7 @@ mod tests {
     fn built_in_families_do_not_start_the_libtorch_trainer() {
         let text = r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#;
         let graph_model: ModelSpec = serde_json::from_str(text).unwrap();
-        let no_process = || -> Arc<Process> { panic!("no trainer process should be started") };
+        let no_process = || -> Arc<ProcessPool> { panic!("no trainer process should be started") };
         let data = DataSpec::new(LabelSpec::binary("y", "1", "0"), Vec::new());
         let error = make_trainer(
             TrainerKind::Reference,

@@ -12,7 +12,7 @@ use tributary_job::spec::{DataSpec, ModelSpec};
 use super::footprint::Footprint;
 use crate::compute::{Compute, has_cuda};
 use crate::remote::{
-    AdapterRequest, Library, Network, Process, Program, RemoteTrainer, SplitTrainer, TrainerStatus,
+    AdapterRequest, Library, Network, ProcessPool, Program, RemoteTrainer, SplitTrainer, TrainerStatus,
 };
 use crate::trainer::MAX_CACHE_BYTES;
 
@@ -134,7 +134,7 @@ pub fn open(
     let start = |gpu| {
         let (library, compute) =
             (Library::Transformers { gpu }, Compute { threads, ..program.compute });
-        Arc::new(Process::new(Program { library, compute, ..program.clone() }))
+        Arc::new(ProcessPool::new(Program { library, compute, ..program.clone() }))
     };
     let load =
         |process| RemoteTrainer::open_network(process, network.clone()).map_err(|e| e.to_string());

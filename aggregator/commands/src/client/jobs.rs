@@ -6,7 +6,7 @@ use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::jobs::{older_software, omitted_settings};
 use tributary_job::JobSpec;
 use tributary_wire::control::{
-    ArrangeJob, Arrangement, CatalogueSearch, JobName, SubmissionReply, SubmitJob,
+    ArrangeJob, JobAction, CatalogueSearch, JobName, SubmissionReply, SubmitJob,
 };
 use tributary_wire::{Text, v1};
 
@@ -119,7 +119,7 @@ impl Client {
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn arrange(&mut self, job: &str, arrangement: Arrangement) -> anyhow::Result<()> {
+    pub async fn arrange(&mut self, job: &str, arrangement: JobAction) -> anyhow::Result<()> {
         let job = JobName::parse("job", job.to_owned())?;
         let request = v1::ArrangeJobRequest::from(ArrangeJob { job, arrangement });
         self.client.arrange_job(request).await.map_err(status_to_error)?;

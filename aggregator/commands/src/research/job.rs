@@ -8,7 +8,7 @@ use tributary_control_plane::jobs::job_list::{self, JobFilter, JobMatches, STATE
 use tributary_control_plane::jobs::queue;
 use tributary_job::JobSpec;
 use tributary_process::eprintln_hint;
-use tributary_wire::control::Arrangement;
+use tributary_wire::control::JobAction;
 
 use crate::administration::archive;
 use crate::output;
@@ -191,10 +191,10 @@ impl JobCommand {
                 println!("job {job} is cancelled");
                 Ok(())
             }
-            Self::Hold(job_arg) => job_arg.arrange(target, Arrangement::Hold).await,
-            Self::Resume(job_arg) => job_arg.arrange(target, Arrangement::Release).await,
-            Self::First(job_arg) => job_arg.arrange(target, Arrangement::First).await,
-            Self::Retire(job_arg) => job_arg.arrange(target, Arrangement::Retire).await,
+            Self::Hold(job_arg) => job_arg.arrange(target, JobAction::Hold).await,
+            Self::Resume(job_arg) => job_arg.arrange(target, JobAction::Release).await,
+            Self::First(job_arg) => job_arg.arrange(target, JobAction::First).await,
+            Self::Retire(job_arg) => job_arg.arrange(target, JobAction::Retire).await,
             Self::Archive(archive) => archive.run(target).await,
             Self::Unarchive(unarchive) => unarchive.run(target).await,
             Self::Export { job, out } => {
@@ -230,7 +230,7 @@ fn parse_state_filter(text: &str) -> Result<String, String> {
 }
 
 impl JobArg {
-    async fn arrange(self, target: &TargetArgs, arrangement: Arrangement) -> anyhow::Result<()> {
+    async fn arrange(self, target: &TargetArgs, arrangement: JobAction) -> anyhow::Result<()> {
         target.open().await?.arrange(&self.job, arrangement).await?;
         println!("job {} is {}", self.job, queue::describe_arrangement(arrangement));
         Ok(())

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tributary_store::{JobState, QueuedJob, Store, StoreError, Topic};
 use tributary_transport::Member;
-use tributary_wire::control::Arrangement;
+use tributary_wire::control::JobAction;
 
 use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
@@ -167,7 +167,7 @@ pub async fn initial_status(view: &View, id: &str) -> Result<Vec<String>, Operat
 pub async fn arrange_job(
     store: &Store,
     id: &str,
-    arrangement: Arrangement,
+    arrangement: JobAction,
     required_owner: Option<&Member>,
     actor: &Actor,
 ) -> Result<(), OperationError> {
@@ -179,20 +179,20 @@ pub async fn arrange_job(
                 format!("job {id} was submitted by {}; ask them, or an operator", job.submitter);
             return Err(OperationError::Refused(problem));
         }
-        if arrangement == Arrangement::First {
+        if arrangement == JobAction::First {
             let problem = "only an operator can move a job ahead of other users' jobs";
             return Err(OperationError::Refused(problem.to_owned()));
         }
     }
     let is_applied = match arrangement {
-        Arrangement::Hold => store.hold(id, true).await?,
-        Arrangement::Release => store.hold(id, false).await?,
-        Arrangement::First => store.put_first(id).await?,
-        Arrangement::Retire => store.retire(id, unix_now()).await?,
+        JobAction::Hold => store.hold(id, true).await?,
+        JobAction::Release => store.hold(id, false).await?,
+        JobAction::First => store.put_first(id).await?,
+        JobAction::Retire => store.retire(id, unix_now()).await?,
     };
     if !is_applied {
         let requirement = match arrangement {
-            Arrangement::Retire => {
+            JobAction::Retire => {
                 "only a job that has ended can be retired (`aggregator job cancel` ends one)"
             }
             _ => "only a waiting job has a place in the queue",
@@ -200,7 +200,7 @@ pub async fn arrange_job(
         return Err(OperationError::Refused(format!("job {id} is {}: {requirement}", job.state)));
     }
     // A resumed job is logged as "released", the value that earlier software versions wrote to the audit log.
-    let how = if arrangement == Arrangement::Release {
+    let how = if arrangement == JobAction::Release {
         "released"
     } else {
         describe_arrangement(arrangement)
@@ -211,12 +211,12 @@ pub async fn arrange_job(
 
 /// Returns the description of an action for messages and the audit log. The values are stored, so their wording is
 /// frozen.
-pub fn describe_arrangement(arrangement: Arrangement) -> &'static str {
+pub fn describe_arrangement(arrangement: JobAction) -> &'static str {
     match arrangement {
-        Arrangement::Hold => "held back",
-        Arrangement::Release => "resumed",
-        Arrangement::First => "first in the queue",
-        Arrangement::Retire => "retired",
+        JobAction::Hold => "held back",
+        JobAction::Release => "resumed",
+        JobAction::First => "first in the queue",
+        JobAction::Retire => "retired",
     }
 }
 
@@ -247,28 +247,28 @@ mod tests {
         let ada: Member = "researcher/ada".parse().unwrap();
         let arrange_as_ada =
             async |id: &str, how| arrange_job(&store, id, how, Some(&ada), &actor).await;
-        arrange_as_ada("b", Arrangement::Hold).await.unwrap();
-        let error = arrange_as_ada("c", Arrangement::Hold).await.unwrap_err().to_string();
+        arrange_as_ada("b", JobAction::Hold).await.unwrap();
+        let error = arrange_as_ada("c", JobAction::Hold).await.unwrap_err().to_string();
         assert!(error.contains("researcher/bob"), "{error}");
-        let error = arrange_as_ada("b", Arrangement::First).await.unwrap_err().to_string();
+        let error = arrange_as_ada("b", JobAction::First).await.unwrap_err().to_string();
         assert!(error.contains("operator"), "{error}");
         assert!(status(&View::unrestricted(&store), "b").await.unwrap().held);
         assert_eq!(jobs_ahead("c").await, ["a"]);
 
         let arrange_as_operator =
             async |id: &str, how| arrange_job(&store, id, how, None, &actor).await;
-        arrange_as_operator("b", Arrangement::Release).await.unwrap();
-        arrange_as_operator("c", Arrangement::First).await.unwrap();
+        arrange_as_operator("b", JobAction::Release).await.unwrap();
+        arrange_as_operator("c", JobAction::First).await.unwrap();
         assert_eq!(jobs_ahead("b").await, ["a", "c"]);
-        let error = arrange_as_operator("a", Arrangement::Hold).await.unwrap_err().to_string();
+        let error = arrange_as_operator("a", JobAction::Hold).await.unwrap_err().to_string();
         assert!(error.contains("a is training"), "{error}");
         assert!(
-            arrange_as_operator("c", Arrangement::Retire).await.is_err(),
+            arrange_as_operator("c", JobAction::Retire).await.is_err(),
             "an unfinished job cannot be retired"
         );
         let done_state = Some((JobState::Done, String::new()));
         store.commit("a", &Commit { state: done_state, ..Commit::default() }).await.unwrap();
-        arrange_as_operator("a", Arrangement::Retire).await.unwrap();
+        arrange_as_operator("a", JobAction::Retire).await.unwrap();
         let retired: Vec<_> = statuses(&View::unrestricted(&store))
             .await
             .unwrap()

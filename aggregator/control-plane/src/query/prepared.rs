@@ -31,7 +31,7 @@ pub enum Noise {
     /// The noise multiplier: the noise's standard deviation divided by the sensitivity.
     Multiplier(f64),
     /// The noise at which a count is accurate to this many rows with 95 % probability.
-    Within(f64),
+    CountAccuracy(f64),
     /// The least noise with which all rounds of an analysis cost this epsilon.
     Epsilon(f64),
 }
@@ -55,7 +55,7 @@ impl Noise {
     /// Fails if the value is out of range; the message states the permitted range.
     pub fn within(rows: f64) -> Result<Self, &'static str> {
         if rows.is_finite() && rows > 0.0 {
-            Ok(Self::Within(rows))
+            Ok(Self::CountAccuracy(rows))
         } else {
             Err("must be a number of rows above 0")
         }
@@ -206,7 +206,7 @@ impl PreparedQuery {
         let columns = Columns::from_cards(cards.iter().map(|(_, card)| *card));
         let noise_multiplier = match noise {
             Noise::Multiplier(multiplier) => multiplier,
-            Noise::Within(_) | Noise::Epsilon(_) => DEFAULT_NOISE,
+            Noise::CountAccuracy(_) | Noise::Epsilon(_) => DEFAULT_NOISE,
         };
         let options = Options { noise_multiplier, person, ..Options::default() };
         let (query, remarks) = subject.compile(&cards, &options)?;
@@ -241,7 +241,7 @@ impl PreparedQuery {
         };
         match noise {
             Noise::Multiplier(_) => Ok(prepared),
-            Noise::Within(rows) => prepared.with_accuracy(rows),
+            Noise::CountAccuracy(rows) => prepared.with_accuracy(rows),
             Noise::Epsilon(epsilon) => prepared.calibrated_for(epsilon),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::{DatasetCard, Fit, UnpublishedColumns, fit};
+use tributary_job::catalogue::{DatasetCard, TermsMatch, UnpublishedColumns, fit};
 use tributary_job::{JobSpec, Operation};
 use tributary_store::Store;
 
@@ -131,7 +131,7 @@ pub fn refusal_at(
     if !addresses_agency(&status.study, agency) {
         return Some(format!("study {short_hash} does not name the agency"));
     }
-    if let Some(Fit::Excluded(codes)) = card.map(|card| fit(&card.terms, &status.study)) {
+    if let Some(TermsMatch::Excluded(codes)) = card.map(|card| fit(&card.terms, &status.study)) {
         return Some(format!(
             "the dataset's terms exclude study {short_hash}: {}",
             codes.join("; ")

@@ -17,7 +17,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_job::catalogue::{Fit, Study, UnpublishedColumns, fit, study_digest};
+use tributary_job::catalogue::{TermsMatch, Study, UnpublishedColumns, fit, study_digest};
 use tributary_secagg::Digest;
 use tributary_settings::nearest::nearest;
 use tributary_store::{Store, StoreError, StoredStudy};
@@ -276,7 +276,7 @@ fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) 
     let mut excluded: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for entry in entries {
         if let Some(card) = &entry.card
-            && let Fit::Excluded(why) = fit(&card.terms, study)
+            && let TermsMatch::Excluded(why) = fit(&card.terms, study)
         {
             excluded.entry(why.join("; ")).or_default().push(entry.report.agency.as_str());
         }

@@ -1,7 +1,7 @@
 //! Default values of the portal's study form, and a check of whether every agency's terms of use exclude a study.
 
 use tributary_job::Operation;
-use tributary_job::catalogue::{Fit, Study, StudyRequester, fit};
+use tributary_job::catalogue::{TermsMatch, Study, StudyRequester, fit};
 use tributary_value::calendar::{SECONDS_PER_DAY, format_utc_date};
 
 use super::{addresses_agency, default_end_date};
@@ -31,7 +31,7 @@ pub fn propose(entries: &[Entry]) -> Proposal {
         .filter_map(|terms| Some(format!("disease:{}", terms.permission.strip_prefix("DS:")?)));
     let is_permitted = |research: &String| {
         let study = placeholder_study(research);
-        terms().all(|terms| !matches!(fit(terms, &study), Fit::Excluded(_)))
+        terms().all(|terms| !matches!(fit(terms, &study), TermsMatch::Excluded(_)))
     };
     // If no entry has a dataset card, the terms are unknown, and this result is discarded below.
     let research =
@@ -52,7 +52,7 @@ pub fn excluded_everywhere(study: &Study, entries: &[Entry]) -> Option<String> {
     for entry in
         entries.iter().filter(|entry| addresses_agency(study, entry.report.agency.as_str()))
     {
-        let Fit::Excluded(codes) = fit(&entry.card.as_ref()?.terms, study) else { return None };
+        let TermsMatch::Excluded(codes) = fit(&entry.card.as_ref()?.terms, study) else { return None };
         reasons.extend(codes);
     }
     reasons.sort();

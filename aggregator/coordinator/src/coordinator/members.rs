@@ -226,15 +226,15 @@ impl Coordinator {
                 return;
             }
             Refusal::NotYet => return self.on_deferred(now, node, reason, effects),
-            Refusal::Unable if self.epoch_facts.is_none() && self.can_exclude_one_more() => {
+            Refusal::UnreadableDataset if self.epoch_facts.is_none() && self.can_exclude_one_more() => {
                 return self.begin_without(now, node, &reason.text, effects);
             }
-            Refusal::Unable | Refusal::Final if self.epoch_facts.is_none() => {
+            Refusal::UnreadableDataset | Refusal::Final if self.epoch_facts.is_none() => {
                 let text = format!("{name} refuses the job: {reason}");
                 let end = EndReason::Refused(AgencyRefusal { agency: name, reason });
                 return self.end(now, end, text, effects);
             }
-            Refusal::Unable | Refusal::Final => {
+            Refusal::UnreadableDataset | Refusal::Final => {
                 self.exclude(node, format!("it refused the job: {reason}"));
                 self.log_incident(now, node, "refused", (&reason.text, None), effects);
             }

@@ -22,7 +22,7 @@ use crate::snapshot::Snapshot;
 
 mod deadlines;
 mod hold;
-mod keying;
+mod key_agreement;
 mod members;
 mod pauses;
 mod rollback_detection;

@@ -53,7 +53,7 @@ pub const ANY_STUDY: &str = "any";
 /// The result of previewing a query.
 pub enum QueryPreview {
     /// An identical query was submitted before.
-    Known {
+    AlreadySubmitted {
         /// The earlier job's identifier.
         job: String,
         /// Whether its answer is available already.
@@ -158,7 +158,7 @@ pub async fn preview_query(
     let mut backend = Backend::new(visitor);
     let spec = match driver::next_step(&mut backend, &mut prepared, reuse).await? {
         NextStep::Reuse(job) => {
-            return Ok(QueryPreview::Known {
+            return Ok(QueryPreview::AlreadySubmitted {
                 is_done: job.source == JobSource::Stored,
                 job: job.id,
             });

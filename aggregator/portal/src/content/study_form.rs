@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use tributary_control_plane::studies::default_end_date;
 use tributary_job::Operation;
 use tributary_job::catalogue::{Study, StudyRequester};
-use tributary_settings::Mistake;
+use tributary_settings::SettingError;
 
 /// The raw fields of the study form.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -79,7 +79,7 @@ impl StudyForm {
     ///
     /// # Errors
     /// Returns all validation errors, by field.
-    pub fn to_toml(&self, requester: StudyRequester) -> Result<String, Vec<Mistake>> {
+    pub fn to_toml(&self, requester: StudyRequester) -> Result<String, Vec<SettingError>> {
         let research = match self.research.as_str() {
             "disease" => format!("disease:{}", self.disease.trim()),
             other => other.to_owned(),
@@ -110,7 +110,7 @@ impl StudyForm {
             until: one_line(&self.until),
         };
         let text = toml::to_string(&file).map_err(|error| {
-            vec![Mistake { field: "the file".to_owned(), problem: error.to_string() }]
+            vec![SettingError { field: "the file".to_owned(), problem: error.to_string() }]
         })?;
         Study::from_toml(&text, requester).map_err(|error| error.mistakes)?;
         Ok(text)

@@ -144,13 +144,13 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
             let disconnected = names(disconnected.map(|(one, _)| one.agency.as_str()));
             all.extend(
                 disconnected.map(|disconnected| {
-                    Item::plain((Tone::Bad, badge_label), disconnected, remedy)
+                    Item::plain((Tone::Failure, badge_label), disconnected, remedy)
                 }),
             );
         }
         let stalled = overview.running.jobs.iter().filter(|job| job.stalled);
         all.extend(
-            stalled.map(|job| Item { kind: (Tone::Bad, "stalled"), ..Item::job(job, None) }),
+            stalled.map(|job| Item { kind: (Tone::Failure, "stalled"), ..Item::job(job, None) }),
         );
     }
     let soon = now + RECENT_DAYS * SECONDS_PER_DAY;
@@ -173,7 +173,7 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
         let note = ended.map(|agency_names| {
             format!("Approvals have ended at {agency_names}: data stewards can renew them.")
         });
-        all.extend(note.map(|note| Item::study((Tone::Bad, "ended"), status, note)));
+        all.extend(note.map(|note| Item::study((Tone::Failure, "ended"), status, note)));
     }
     all
 }
@@ -208,8 +208,8 @@ pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
     let mut all: Vec<(String, Item)> = Vec::new();
     for status in &overview.studies {
         for (kind, states) in [
-            ((Tone::Bad, "refused"), &[ApprovalState::Refused, ApprovalState::Terms][..]),
-            ((Tone::Good, "approved"), &[ApprovalState::Approved]),
+            ((Tone::Failure, "refused"), &[ApprovalState::Refused, ApprovalState::Terms][..]),
+            ((Tone::Success, "approved"), &[ApprovalState::Approved]),
         ] {
             let decisions = status.agencies.iter().filter(|one| states.contains(&one.standing));
             let decisions = decisions
@@ -237,7 +237,7 @@ pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
         );
         let note =
             format!("On {day}. `aggregator lineage` lists the models and answers that used it.");
-        all.push((day, Item::plain((Tone::Bad, "withdrawn"), name, &note)));
+        all.push((day, Item::plain((Tone::Failure, "withdrawn"), name, &note)));
     }
     all.sort_by(|a, b| b.0.cmp(&a.0));
     all.into_iter().map(|(_, item)| item).collect()

@@ -31,7 +31,7 @@ impl Limits {
 
 /// The resources that a job needs.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Demand<'a> {
+pub(super) struct ResourceDemand<'a> {
     pub(super) id: &'a str,
     pub(super) agencies: &'a [String],
     pub(super) is_query: bool,
@@ -43,7 +43,7 @@ pub(super) struct Demand<'a> {
 /// The capacity in use.
 pub(super) struct CapacityTracker<'a> {
     limits: Limits,
-    training: Vec<Demand<'a>>,
+    training: Vec<ResourceDemand<'a>>,
     /// Jobs by agency and by whether they are queries.
     jobs_by_agency: HashMap<(&'a str, bool), Vec<&'a str>>,
     /// The first job that waits for this machine's capacity.
@@ -56,7 +56,7 @@ impl<'a> CapacityTracker<'a> {
     }
 
     /// Reserves the resources of a job that has started.
-    pub(super) fn reserve(&mut self, job: Demand<'a>) {
+    pub(super) fn reserve(&mut self, job: ResourceDemand<'a>) {
         self.reserve_at_agencies(job);
         if !job.is_query {
             self.training.push(job);
@@ -67,7 +67,7 @@ impl<'a> CapacityTracker<'a> {
     /// maximum number of concurrent training jobs.
     pub(super) fn admit(
         &mut self,
-        job: Demand<'a>,
+        job: ResourceDemand<'a>,
         training_slots: impl Fn(&str) -> usize,
     ) -> Result<(), String> {
         let agency_shortage = job.agencies.iter().find_map(|agency| {
@@ -98,7 +98,7 @@ impl<'a> CapacityTracker<'a> {
 
     /// Returns why this machine has no capacity for the training job, if it has none. A job that would train alone is
     /// always admitted.
-    fn local_shortage(&self, job: Demand<'a>) -> Option<String> {
+    fn local_shortage(&self, job: ResourceDemand<'a>) -> Option<String> {
         let (first, Limits { jobs, memory }) = (self.training.first()?.id, self.limits);
         if self.training.len() >= jobs {
             return Some(format!(
@@ -122,7 +122,7 @@ impl<'a> CapacityTracker<'a> {
         })
     }
 
-    fn reserve_at_agencies(&mut self, job: Demand<'a>) {
+    fn reserve_at_agencies(&mut self, job: ResourceDemand<'a>) {
         for agency in job.agencies {
             self.jobs_by_agency.entry((agency, job.is_query)).or_default().push(job.id);
         }
@@ -142,7 +142,7 @@ mod tests {
         let mut tracker = CapacityTracker::new(Limits { jobs, memory: 100 << 20 });
         let mut results = Vec::new();
         for (&(id, _, mib), agencies) in all.iter().zip(&rosters) {
-            let job = Demand { id, agencies, is_query: false, memory: mib.map(|mib| mib << 20) };
+            let job = ResourceDemand { id, agencies, is_query: false, memory: mib.map(|mib| mib << 20) };
             let admitted = tracker.admit(job, |agency| 1 + usize::from(agency == "b"));
             results.push(admitted.err().unwrap_or_default());
         }

@@ -13,14 +13,14 @@ use tributary_wire::session::{Hello, LedgerMark, SessionRefusalCode};
 use super::{Hub, ledger_heads};
 
 /// A node's process identifier: the big-endian start time followed by random bytes, so later processes sort higher.
-type Process = [u8; 16];
+type ProcessId = [u8; 16];
 
 /// The process and address of each agency's newest session.
 #[derive(Debug, Default)]
 pub(super) struct DuplicateNodes {
-    newest: HashMap<String, (Process, String)>,
+    newest: HashMap<String, (ProcessId, String)>,
     /// The process that was last asked to compare its ledger with the connected node's.
-    asked_to_compare: HashMap<String, Process>,
+    asked_to_compare: HashMap<String, ProcessId>,
 }
 
 impl Hub {
@@ -76,7 +76,7 @@ impl DuplicateNodes {
     fn admit_process(
         &mut self,
         agency: &str,
-        process: Option<Process>,
+        process: Option<ProcessId>,
         address: &str,
         live: bool,
     ) -> Result<String, String> {

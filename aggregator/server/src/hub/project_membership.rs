@@ -25,9 +25,9 @@ pub(super) struct ProjectMemberships(HashMap<String, HashMap<String, i64>>);
 /// The reason why a job of a project cannot start.
 pub(super) enum ProjectBlocker {
     /// Some of the job's agencies have not joined the project, but still can.
-    Waits(Wait),
+    AwaitingAgencies(Wait),
     /// The project has ended, so no agency can join.
-    Over(String),
+    Ended(String),
 }
 
 impl ProjectMemberships {
@@ -69,7 +69,7 @@ impl Hub {
         let open = stored.filter(|stored| stored.closed_at.is_none());
         let project = open.map(Project::from_stored).transpose()?;
         Ok(Some(if project.is_some_and(|project| project.until >= format_utc_date(unix_now())) {
-            ProjectBlocker::Waits(Wait {
+            ProjectBlocker::AwaitingAgencies(Wait {
                 reason: WaitReason::ProjectNotJoined {
                     agencies: not_joined.iter().map(|name| (*name).to_owned()).collect(),
                 },
@@ -79,7 +79,7 @@ impl Hub {
                 ),
             })
         } else {
-            ProjectBlocker::Over(format!("project {name} is over"))
+            ProjectBlocker::Ended(format!("project {name} is over"))
         }))
     }
 }

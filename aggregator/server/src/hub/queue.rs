@@ -108,8 +108,8 @@ impl Hub {
         }
         let Some(waiting) = self.waiting.get(id) else { return Ok(()) };
         let membership_wait = match self.project_blocker(waiting.gathering.spec(), projects)? {
-            Some(ProjectBlocker::Over(reason)) => return self.fail_job(id, reason).await,
-            Some(ProjectBlocker::Waits(reason)) => Some(reason),
+            Some(ProjectBlocker::Ended(reason)) => return self.fail_job(id, reason).await,
+            Some(ProjectBlocker::AwaitingAgencies(reason)) => Some(reason),
             None => None,
         };
         let Some(waiting) = self.waiting.get_mut(id) else { return Ok(()) };

@@ -7,7 +7,7 @@ use tributary_job::{Job, JobSpec};
 use tributary_wire::reasons::WaitReason;
 
 use super::Hub;
-use super::capacity::{CapacityTracker, Demand};
+use super::capacity::{CapacityTracker, ResourceDemand};
 use super::waiting::Wait;
 use crate::blocking;
 use crate::runner::messages::{Command, StartMode};
@@ -39,8 +39,8 @@ impl Hub {
                 (Some(job), Step::Proceed) => job.send(Command::Proceed),
                 (Some(job), Step::Hold) => job.send(Command::Hold),
                 (None, Step::Proceed) => self.start_waiting_job(id),
-                (None, Step::Waits(reason)) => self.set_capacity_wait(&id, &reason),
-                (Some(_), Step::Waits(_)) | (None, Step::Hold) => {}
+                (None, Step::Blocked(reason)) => self.set_capacity_wait(&id, &reason),
+                (Some(_), Step::Blocked(_)) | (None, Step::Hold) => {}
             }
         }
     }
@@ -143,6 +143,6 @@ fn ready_entry<'a>(id: &'a str, spec: &'a JobSpec) -> ScheduledJob<'a> {
     }
 }
 
-fn resource_demand<'a>(id: &'a str, spec: &'a JobSpec, memory: Option<u64>) -> Demand<'a> {
-    Demand { id, agencies: &spec.agencies, is_query: spec.is_query(), memory }
+fn resource_demand<'a>(id: &'a str, spec: &'a JobSpec, memory: Option<u64>) -> ResourceDemand<'a> {
+    ResourceDemand { id, agencies: &spec.agencies, is_query: spec.is_query(), memory }
 }

@@ -42,7 +42,7 @@ pub(crate) enum Step {
     /// The job's turn ends after the running attempt.
     Hold,
     /// The job is ready, but waits for this reason.
-    Waits(String),
+    Blocked(String),
 }
 
 /// Whether a job waits for the turn, holds it, or gives it up after its running attempt.
@@ -120,7 +120,7 @@ impl Turns {
             {
                 steps.push((
                     scheduled.id.to_owned(),
-                    Step::Waits(wait_reason(scheduled, job_states[*other].0)),
+                    Step::Blocked(wait_reason(scheduled, job_states[*other].0)),
                 ));
                 continue;
             }
@@ -143,7 +143,7 @@ impl Turns {
             if let Some(other) = blockers.first() {
                 steps.push((
                     scheduled.id.to_owned(),
-                    Step::Waits(wait_reason(scheduled, job_states[*other].0)),
+                    Step::Blocked(wait_reason(scheduled, job_states[*other].0)),
                 ));
                 continue;
             }

@@ -66,7 +66,7 @@ fn simulate(mut jobs: Vec<FakeJob>, time: u64) -> Vec<Vec<u64>> {
                 match step {
                     Step::Proceed => job.has_turn = true,
                     Step::Hold => job.has_turn = false,
-                    Step::Waits(_) => {}
+                    Step::Blocked(_) => {}
                 }
                 job.proceed(now);
             }

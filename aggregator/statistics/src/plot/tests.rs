@@ -49,7 +49,7 @@ fn hostile_labels_and_extreme_numbers_give_valid_markup() {
 }
 
 #[test]
-fn a_step_curve_stays_level_until_its_next_time() {
+fn step_curve_is_constant_between_time_points() {
     let points = vec![(5.0, [0.5, 0.4, 0.6]), (10.0, [0.0; 3])];
     let series = vec![SurvivalSeries { label: "all".into(), points, at_risk: vec!["12".into()] }];
     let (title, note, time_label) = ("t".into(), String::new(), "days".into());

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_that_was_cut_anywhere_is_completed_and_not_repeated() {
+    fn interrupted_write_is_completed_and_not_repeated() {
         let dir = tempfile::tempdir().unwrap();
         let (path, lines) = (dir.path().join("audit.jsonl"), "{\"n\":1}\n{\"n\":2}\n");
         for before in ["", "{\"n\":0}\n", "a long line, longer than all that follows\n"] {

@@ -312,7 +312,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_panics(text in ".{0,40}", pattern in ".{0,20}") {
+        fn arbitrary_text_causes_no_panic(text in ".{0,40}", pattern in ".{0,20}") {
             let _ = Moment::parse(&text);
             let _ = Pattern::new(&pattern, None).map(|pattern| pattern.read(&text));
             let _ = Pattern::new(&pattern, Some(1930)).map(|pattern| pattern.read(&text));

@@ -113,7 +113,7 @@ fn values_within_the_requested_room_are_not_clamped() {
 
 /// A noisy sum that overflows the lanes decodes to a different number, which depends only on the noisy sum.
 #[test]
-fn a_wrap_only_harms_utility() {
+fn modular_wraparound_only_harms_utility() {
     let p = ReleaseParameters { dimension: 1, max_units_per_node: 1, ..parameters() };
     let release = Release::derive(&p).unwrap();
     let (bits, range) = (release.lane_bits, 1_i64 << release.lane_bits);

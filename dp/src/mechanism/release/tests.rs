@@ -111,7 +111,7 @@ fn invalid_release_parameters_are_rejected() {
 }
 
 #[test]
-fn a_release_from_a_file_is_derived_again() {
+fn deserialised_release_is_recomputed() {
     let release = Release::derive(&parameters()).unwrap();
     let text = serde_json::to_string(&release).unwrap();
     assert_eq!(serde_json::from_str::<Release>(&text).unwrap(), release);

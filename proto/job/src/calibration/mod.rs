@@ -15,7 +15,7 @@ mod output_layer;
 
 use crate::model::state::ModelState;
 use crate::plan::Plan;
-use crate::spec::{JobSpec, LabelValues, Mistakes, SpecError};
+use crate::spec::{JobSpec, LabelValues, ErrorCollector, SpecError};
 
 pub use fit::Adjustment;
 use fit::Fit;
@@ -237,7 +237,7 @@ pub(crate) fn default_rounds(spec: &JobSpec) -> u32 {
 /// Checks `training.calibration_rounds` against the rest of a job whose data and model are valid.
 pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     let (field, rounds) = ("training.calibration_rounds", spec.training.calibration_rounds);
-    let mut mistakes = Mistakes::default();
+    let mut mistakes = ErrorCollector::default();
     if rounds > 0 {
         let in_range = (MIN_ROUNDS..spec.training.rounds).contains(&rounds);
         mistakes.require(

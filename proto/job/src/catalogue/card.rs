@@ -10,7 +10,7 @@ use tributary_value::calendar::Moment;
 
 use super::{CardError, ColumnCard, MAX_COLUMNS, Terms};
 use crate::serde_defaults::is_default;
-use crate::spec::{Mistakes, check_line, check_name};
+use crate::spec::{ErrorCollector, check_line, check_name};
 use tributary_settings::SettingsError;
 
 /// Maximum size of a card's canonical JSON, in bytes.
@@ -101,12 +101,12 @@ impl DatasetCard {
     pub fn from_toml(text: &str, facts: RegistrationFacts) -> Result<Self, CardError> {
         let (card, mut collected_mistakes) = match tributary_settings::via_json::parse::<Self>(text)
         {
-            Ok(card) => (Some(card), Mistakes::default()),
+            Ok(card) => (Some(card), ErrorCollector::default()),
             Err(SettingsError { mistakes, repaired: mut table }) => {
                 fill_missing_fields(&mut table);
                 (
                     tributary_settings::via_json::from_table::<Self>(&table).ok(),
-                    Mistakes::new(mistakes),
+                    ErrorCollector::new(mistakes),
                 )
             }
         };
@@ -158,7 +158,7 @@ impl DatasetCard {
         if card.to_canonical()? != text {
             return Err(CardError::new("card", "the card", "not in canonical form"));
         }
-        let mut collected_mistakes = Mistakes::default();
+        let mut collected_mistakes = ErrorCollector::default();
         card.collect_mistakes(&mut collected_mistakes);
         CardError::ensure_none("card", collected_mistakes)?;
         card.facts.check()?;
@@ -166,7 +166,7 @@ impl DatasetCard {
     }
 
     /// Collects all mistakes in the user-written fields.
-    fn collect_mistakes(&self, collected_mistakes: &mut Mistakes) {
+    fn collect_mistakes(&self, collected_mistakes: &mut ErrorCollector) {
         check_required_line(collected_mistakes, "title", &self.title, MAX_TITLE_CHARS);
         check_required_line(
             collected_mistakes,
@@ -219,7 +219,7 @@ impl DatasetCard {
 
 impl RegistrationFacts {
     fn check(&self) -> Result<(), CardError> {
-        let mut collected_mistakes = Mistakes::default();
+        let mut collected_mistakes = ErrorCollector::default();
         collected_mistakes.check(check_name("facts.agency", &self.agency));
         collected_mistakes.check(check_name("facts.dataset", &self.dataset));
         collected_mistakes.check(check_name("facts.unit", &self.unit));
@@ -242,7 +242,7 @@ pub fn card_digest(canonical: &[u8]) -> Digest {
 
 /// Checks that a text is a non-empty printable line within the length limit.
 pub(super) fn check_required_line(
-    collected_mistakes: &mut Mistakes,
+    collected_mistakes: &mut ErrorCollector,
     field: &str,
     text: &str,
     limit: usize,

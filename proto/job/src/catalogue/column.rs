@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tributary_value::calendar::Moment;
 
 use super::card::{check_required_line, is_iso_date};
-use crate::spec::{Mistakes, check_line};
+use crate::spec::{ErrorCollector, check_line};
 
 /// Maximum number of columns in a card.
 pub const MAX_COLUMNS: usize = 500;
@@ -103,7 +103,7 @@ impl ColumnCard {
         }
     }
 
-    pub(super) fn collect_mistakes(&self, name: &str, mistakes: &mut Mistakes) {
+    pub(super) fn collect_mistakes(&self, name: &str, mistakes: &mut ErrorCollector) {
         let field = |part: &str| format!("columns.{name}{part}");
         check_required_line(mistakes, "columns", name, MAX_NAME_CHARS);
         mistakes.check(check_line(&field(".about"), &self.about, MAX_ABOUT_CHARS));

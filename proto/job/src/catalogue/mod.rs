@@ -15,13 +15,13 @@ mod terms;
 #[cfg(test)]
 mod tests;
 
-use crate::spec::Mistakes;
-use tributary_settings::{Mistake, format_mistakes};
+use crate::spec::ErrorCollector;
+use tributary_settings::{SettingError, format_mistakes};
 
 pub use card::{Contact, DatasetCard, MAX_CARD_BYTES, RegistrationFacts, card_digest};
 pub use column::{CategoryCard, ColumnCard, DateCard, MAX_COLUMNS, MAX_VALUES, NumberCard};
 pub use column_access::UnpublishedColumns;
-pub use fit::{Fit, InheritedTerms, fit};
+pub use fit::{TermsMatch, InheritedTerms, fit};
 pub use limits::{Budget, Limits, Remaining, Violation, is_publishable_name};
 pub use study::{Research, Study, StudyRequester, study_digest};
 pub use terms::{Terms, UseTerm};
@@ -33,29 +33,29 @@ pub struct CardError {
     /// The document type: `card` or `study`.
     what: &'static str,
     /// The errors; never empty.
-    pub mistakes: Vec<Mistake>,
+    pub mistakes: Vec<SettingError>,
 }
 
 impl CardError {
     fn new(what: &'static str, field: &str, problem: impl Into<String>) -> Self {
         Self::from_mistakes(
             what,
-            vec![Mistake { field: field.to_owned(), problem: problem.into() }],
+            vec![SettingError { field: field.to_owned(), problem: problem.into() }],
         )
     }
 
     /// Creates a dataset card error from at least one mistake.
     #[must_use]
-    pub fn from_card_mistakes(mistakes: Vec<Mistake>) -> Self {
+    pub fn from_card_mistakes(mistakes: Vec<SettingError>) -> Self {
         Self::from_mistakes("card", mistakes)
     }
 
-    fn from_mistakes(what: &'static str, mistakes: Vec<Mistake>) -> Self {
+    fn from_mistakes(what: &'static str, mistakes: Vec<SettingError>) -> Self {
         Self { what, mistakes }
     }
 
     /// Returns an error if any mistake was collected.
-    fn ensure_none(what: &'static str, mistakes: Mistakes) -> Result<(), Self> {
+    fn ensure_none(what: &'static str, mistakes: ErrorCollector) -> Result<(), Self> {
         mistakes.into_result().map_err(|error| Self::from_mistakes(what, error.mistakes()))
     }
 }

@@ -17,7 +17,7 @@ use super::card::{MAX_DESCRIPTION_CHARS, check_required_line, is_iso_date};
 use super::column::{MAX_COLUMNS, MAX_NAME_CHARS};
 use crate::Operation;
 use crate::serde_defaults::is_default;
-use crate::spec::{Mistakes, check_line, check_name};
+use crate::spec::{ErrorCollector, check_line, check_name};
 use tributary_settings::SettingsError;
 
 /// Maximum number of agencies in a study.
@@ -111,7 +111,7 @@ impl Study {
         let study = study.map_err(|SettingsError { mistakes, .. }| {
             CardError::from_mistakes("study", mistakes)
         })?;
-        let mut collected_mistakes = Mistakes::default();
+        let mut collected_mistakes = ErrorCollector::default();
         collected_mistakes.require(
             is_default(&study.asked),
             "asked",
@@ -147,7 +147,7 @@ impl Study {
         if study.to_canonical()? != text {
             return Err(refuse("not in canonical form".to_owned()));
         }
-        let mut mistakes = Mistakes::default();
+        let mut mistakes = ErrorCollector::default();
         study.collect_mistakes(&mut mistakes);
         CardError::ensure_none("study", mistakes)?;
         Ok(study)
@@ -183,7 +183,7 @@ impl Study {
         }
     }
 
-    fn collect_mistakes(&self, mistakes: &mut Mistakes) {
+    fn collect_mistakes(&self, mistakes: &mut ErrorCollector) {
         check_required_line(mistakes, "title", &self.title, MAX_TITLE_CHARS);
         check_required_line(mistakes, "purpose", &self.purpose, MAX_DESCRIPTION_CHARS);
         mistakes.check(check_name("dataset", &self.dataset));

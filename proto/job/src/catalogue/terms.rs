@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::{Mistakes, check_line};
+use crate::spec::{ErrorCollector, check_line};
 use tributary_settings::nearest::nearest;
 
 /// Maximum characters in a code's argument.
@@ -93,7 +93,7 @@ impl Terms {
         self.uses().into_iter().map(|term| term.words).collect::<Vec<_>>().join("; ")
     }
 
-    pub(super) fn collect_mistakes(&self, mistakes: &mut Mistakes) {
+    pub(super) fn collect_mistakes(&self, mistakes: &mut ErrorCollector) {
         check_code("terms.permission", &self.permission, &PERMISSIONS, mistakes);
         let are_modifiers_allowed = self.permission != "NRES" || self.modifiers.is_empty();
         let problem = "NRES allows no modifiers: use GRU";
@@ -126,7 +126,7 @@ fn look_up_code(full_code: &str, code_table: &[Code]) -> Option<UseTerm> {
     Some(UseTerm { code: full_code.to_owned(), term: format!("DUO:{number:07}"), words })
 }
 
-fn check_code(field: &str, full_code: &str, code_table: &[Code], mistakes: &mut Mistakes) {
+fn check_code(field: &str, full_code: &str, code_table: &[Code], mistakes: &mut ErrorCollector) {
     let (code, detail) = split_code(full_code);
     let Some((.., kind)) = code_table.iter().find(|(name, ..)| *name == code) else {
         let names = || code_table.iter().map(|(name, ..)| *name);

@@ -167,7 +167,7 @@ fn duo_codes_are_described_and_invalid_ones_rejected() {
     assert_eq!(valid.describe(), words);
     assert_eq!(valid.uses()[1].term, "DUO:0000046");
     let error_message = |terms: &Terms| {
-        let mut found = Mistakes::default();
+        let mut found = ErrorCollector::default();
         terms.collect_mistakes(&mut found);
         CardError::ensure_none("card", found).err().map(|error| error.to_string())
     };

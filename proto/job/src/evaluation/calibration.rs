@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_curve_can_be_off_while_the_mean_is_right() {
+    fn curve_can_be_miscalibrated_while_the_mean_is_correct() {
         let loss = LossComparison { model: 0.5, constant: 0.6, margin: 0.0 };
         let underconfident = |kind, margin| {
             let curve = vec![comparison(0.4, 0.2, margin), comparison(0.6, 0.8, margin)];

@@ -139,7 +139,7 @@ fn attribution_counts_are_not_clamped_with_many_agencies() {
 }
 
 #[test]
-fn a_job_that_passes_ends_early_and_one_that_fails_goes_on() {
+fn job_ends_early_if_its_gate_passes_and_continues_if_it_fails() {
     let job = job(ATTRIBUTION);
     let plan = job.plan();
     let next = |state: &ModelState| plan.next(state).map(|planned| planned.operation.name());

@@ -21,7 +21,7 @@ use serde_json::Value;
 
 use crate::calibration::OutputLayer;
 use crate::model::layout::ParameterLayout;
-use crate::spec::{DataSpec, Mistakes, SpecError, require};
+use crate::spec::{DataSpec, ErrorCollector, SpecError, require};
 
 pub use cnn::{Cnn, CnnBlock, CnnShape, ImageShape};
 pub use cox::{Cox, MAX_INTERVALS};
@@ -362,8 +362,8 @@ fn check_plain_label(data: &DataSpec, family: &dyn Family) -> Result<(), SpecErr
 }
 
 /// Checks that each (field, value, maximum) lies between 1 and its maximum.
-fn check_all_bounded<const N: usize>(sizes: [(&str, u32, u32); N]) -> Mistakes {
-    let mut mistakes = Mistakes::default();
+fn check_all_bounded<const N: usize>(sizes: [(&str, u32, u32); N]) -> ErrorCollector {
+    let mut mistakes = ErrorCollector::default();
     for (field, value, max) in sizes {
         mistakes.check(check_bounded(field, value, max));
     }

@@ -10,12 +10,12 @@ pub struct Evaluations {
     /// The certified sums of the evaluation rounds, in order, as fixed-point integers.
     pub sums: Vec<Vec<i64>>,
     /// The best evaluation; `None` if the job releases the last model or no evaluation was usable.
-    pub best: Option<Best>,
+    pub best: Option<BestEvaluation>,
 }
 
 /// The best evaluation.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Best {
+pub struct BestEvaluation {
     /// Index of the evaluation, from 0.
     pub evaluation: u32,
     /// The parameters that were evaluated.
@@ -68,7 +68,7 @@ impl Evaluations {
             return None;
         }
         let floats = bytes.chunks_exact(4).filter_map(|v| v.first_chunk().copied());
-        let best = Best { evaluation, parameters: floats.map(f32::from_le_bytes).collect() };
+        let best = BestEvaluation { evaluation, parameters: floats.map(f32::from_le_bytes).collect() };
         Some(Self { sums, best: Some(best) })
     }
 
@@ -108,7 +108,7 @@ mod tests {
             flip in 0usize..400,
         ) {
             let evaluation = sums.len().saturating_sub(1) as u32;
-            let best = (best && !sums.is_empty()).then_some(Best { evaluation, parameters });
+            let best = (best && !sums.is_empty()).then_some(BestEvaluation { evaluation, parameters });
             let evaluations = Evaluations { sums, best };
             let bytes = encoded(&evaluations);
             prop_assert_eq!(Evaluations::decode(&bytes, 3, 5), Some(evaluations.clone()));

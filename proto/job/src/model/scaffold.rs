@@ -170,7 +170,7 @@ pub(crate) mod tests {
     /// Shows why all agencies must use the same K. Suppose that all but two agencies collude. One sum hides the two
     /// honest vectors, but a second sum that is weighted by different step counts reveals both.
     #[test]
-    fn a_second_sum_with_other_weights_would_give_vectors_away() {
+    fn second_sum_with_other_weights_would_reveal_vectors() {
         let (v, steps) = ([3.0, -8.0], [20.0, 5.0]);
         let first: f64 = v.iter().sum();
         let second: f64 = v.iter().zip(steps).map(|(v, k)| v / k).sum();

@@ -157,7 +157,7 @@ fn impossible_jobs_are_refused_with_the_section_to_change() {
 }
 
 #[test]
-fn every_attempt_of_the_statistics_round_is_paid_for_in_advance() {
+fn budget_is_reserved_for_every_attempt_of_the_statistics_round() {
     let attempts = |n: u16| {
         let text = JOB.replace("epsilon = 2.0", "noise_multiplier = 2.0");
         let text = format!("{text}max_attempts = {n}\n");

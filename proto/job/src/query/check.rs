@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Column, Filter, Formula, Having, Key, Layout, Moments, QuerySpec, Tally};
-use crate::spec::{MAX_RECORDS_PER_PERSON, Mistakes, SpecError, check_line, require};
+use crate::spec::{MAX_RECORDS_PER_PERSON, ErrorCollector, SpecError, check_line, require};
 
 /// Maximum length of a query's vector of sums.
 pub const MAX_CELLS: usize = 1 << 18;
@@ -49,7 +49,7 @@ impl QuerySpec {
     /// # Errors
     /// Reports every invalid setting.
     pub fn validate(&self) -> Result<(), SpecError> {
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         let noise_is_valid =
             (0.1..=1e6).contains(&self.noise_multiplier) || self.is_exact_analysis();
         errors.require(noise_is_valid, "noise_multiplier", "must be between 0.1 and 1e6");
@@ -112,7 +112,7 @@ impl QuerySpec {
     }
 
     fn check_answer(&self, layout: &Layout) -> Result<(), SpecError> {
-        let (mut errors, answer) = (Mistakes::default(), &self.answer);
+        let (mut errors, answer) = (ErrorCollector::default(), &self.answer);
         let column_count_is_valid = (1..=MAX_OUTPUTS).contains(&answer.columns.len());
         errors.require(
             column_count_is_valid,
@@ -159,7 +159,7 @@ impl Column {
         // Check the name first, so that messages never repeat an invalid one.
         check_name("columns", name)?;
         let field = format!("columns.{name}");
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         match self {
             Self::Number { min, max } => {
                 let bounds = min < max && (max - min).is_finite();
@@ -186,7 +186,7 @@ impl Column {
 impl Key {
     fn validate(&self, field: &str, columns: &Columns) -> Result<(), SpecError> {
         let is_number = is_number(field, self.column(), columns)?;
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         match self {
             Self::Values { .. } => {
                 errors.require(
@@ -221,7 +221,7 @@ impl Key {
 
 impl Tally {
     fn validate(&self, field: &str, spec: &QuerySpec) -> Result<(), SpecError> {
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         errors.check(check_filter(field, self.filter.as_ref(), &spec.columns));
         if let Some(bands) = &self.bands {
             errors.check(bands.validate(field, &spec.columns));
@@ -257,7 +257,7 @@ impl Tally {
 
 impl Moments {
     fn validate(&self, field: &str, columns: &Columns) -> Result<(), SpecError> {
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         let ordered = self.columns.is_sorted_by(|a, b| a < b);
         let has_one_or_two = (1..=2).contains(&self.columns.len());
         errors.require(
@@ -305,7 +305,7 @@ fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
 fn check_filter(field: &str, filter: Option<&Filter>, columns: &Columns) -> Result<(), SpecError> {
     let Some(filter) = filter else { return Ok(()) };
     require(filter.depth() <= MAX_DEPTH, field, "may have at most 20 levels of conditions")?;
-    let (mut errors, mut pending) = (Mistakes::default(), vec![filter]);
+    let (mut errors, mut pending) = (ErrorCollector::default(), vec![filter]);
     while let Some(part) = pending.pop() {
         pending.extend(part.parts());
         // The second value is whether the condition needs a numeric column; `None` if any column will do.

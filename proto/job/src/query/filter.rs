@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// A SQL truth value. A condition on a missing cell is unknown, and only true conditions select a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Truth {
+pub enum SqlBool {
     /// False.
     No,
     /// Unknown, because a cell is missing.
@@ -64,7 +64,7 @@ pub enum Filter {
     },
 }
 
-impl Truth {
+impl SqlBool {
     /// Converts a boolean.
     pub fn from_bool(holds: bool) -> Self {
         if holds { Self::Yes } else { Self::No }
@@ -81,7 +81,7 @@ impl Truth {
     }
 }
 
-impl Not for Truth {
+impl Not for SqlBool {
     type Output = Self;
 
     fn not(self) -> Self {
@@ -145,19 +145,19 @@ mod tests {
 
     #[test]
     fn three_values_combine_as_in_sql() {
-        let values = [Truth::No, Truth::Unknown, Truth::Yes];
-        let and = |a, b| Truth::all([a, b].into_iter());
-        let or = |a, b| Truth::any([a, b].into_iter());
+        let values = [SqlBool::No, SqlBool::Unknown, SqlBool::Yes];
+        let and = |a, b| SqlBool::all([a, b].into_iter());
+        let or = |a, b| SqlBool::any([a, b].into_iter());
         for a in values {
-            assert_eq!((and(a, Truth::Yes), and(a, Truth::No)), (a, Truth::No));
-            assert_eq!((or(a, Truth::No), or(a, Truth::Yes)), (a, Truth::Yes));
+            assert_eq!((and(a, SqlBool::Yes), and(a, SqlBool::No)), (a, SqlBool::No));
+            assert_eq!((or(a, SqlBool::No), or(a, SqlBool::Yes)), (a, SqlBool::Yes));
             for b in values {
                 assert_eq!(!and(a, b), or(!a, !b));
             }
         }
-        assert_eq!(and(Truth::Unknown, Truth::Yes), Truth::Unknown);
-        assert_eq!(Truth::all(std::iter::empty()), Truth::Yes);
-        assert_eq!(Truth::any(std::iter::empty()), Truth::No);
+        assert_eq!(and(SqlBool::Unknown, SqlBool::Yes), SqlBool::Unknown);
+        assert_eq!(SqlBool::all(std::iter::empty()), SqlBool::Yes);
+        assert_eq!(SqlBool::any(std::iter::empty()), SqlBool::No);
     }
 
     #[test]

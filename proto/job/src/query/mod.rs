@@ -30,7 +30,7 @@ use tributary_analyses::Analysis;
 
 pub use answer::{Accuracy, Answer, AnswerValue, Figure, Having, Order, Output, Selection};
 pub use check::{MAX_CELLS, MAX_DEPTH, MAX_GROUPS, MAX_OUTPUTS, MAX_TABLES, MAX_VALUES};
-pub use filter::{Comparison, Filter, Truth};
+pub use filter::{Comparison, Filter, SqlBool};
 pub use formula::{Formula, Operator};
 pub use key::{Key, Label};
 pub use overlap::is_possible;

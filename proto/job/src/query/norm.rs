@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_person_is_in_no_more_cells_than_there_are() {
+    fn cells_per_person_are_capped_at_the_cell_count() {
         let persons = Tally { persons: true, ..rows() };
         let norms = |spec: QuerySpec, records, tables: &[Tally]| {
             let person = Some(Person { column: "who".into(), records });

@@ -137,7 +137,7 @@ impl Search {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::{Comparison, Truth};
+    use super::super::{Comparison, SqlBool};
     use super::*;
 
     /// A row's cells in columns of texts and of numbers; `None` is missing.
@@ -146,23 +146,23 @@ mod tests {
     const TEXT_VALUES: [&str; 3] = ["a", "b", "c"];
 
     /// A reference implementation of evaluating a condition on a row.
-    fn holds(filter: &Filter, row: &Row) -> Truth {
+    fn holds(filter: &Filter, row: &Row) -> SqlBool {
         let column_index = |column: &str| usize::from(column.ends_with('2'));
         let text = |column: &str| row.0[column_index(column)];
         let number = |column: &str| row.1[column_index(column)];
         match filter {
-            Filter::All(parts) => Truth::all(parts.iter().map(|part| holds(part, row))),
-            Filter::Any(parts) => Truth::any(parts.iter().map(|part| holds(part, row))),
+            Filter::All(parts) => SqlBool::all(parts.iter().map(|part| holds(part, row))),
+            Filter::Any(parts) => SqlBool::any(parts.iter().map(|part| holds(part, row))),
             Filter::Not(part) => !holds(part, row),
             Filter::Missing { column } if column.starts_with('x') => {
-                Truth::from_bool(number(column).is_none())
+                SqlBool::from_bool(number(column).is_none())
             }
-            Filter::Missing { column } => Truth::from_bool(text(column).is_none()),
-            Filter::In { column, values } => text(column).map_or(Truth::Unknown, |text| {
-                Truth::from_bool(values.iter().any(|value| value == text))
+            Filter::Missing { column } => SqlBool::from_bool(text(column).is_none()),
+            Filter::In { column, values } => text(column).map_or(SqlBool::Unknown, |text| {
+                SqlBool::from_bool(values.iter().any(|value| value == text))
             }),
             Filter::Compare { column, is, to } => number(column)
-                .map_or(Truth::Unknown, |number| Truth::from_bool(is.holds(number, *to))),
+                .map_or(SqlBool::Unknown, |number| SqlBool::from_bool(is.holds(number, *to))),
         }
     }
 
@@ -218,7 +218,7 @@ mod tests {
         ) {
             let weight = |row: &Row| {
                 let satisfies = |filter: &Option<Filter>| {
-                    filter.as_ref().is_none_or(|filter| holds(filter, row) == Truth::Yes)
+                    filter.as_ref().is_none_or(|filter| holds(filter, row) == SqlBool::Yes)
                 };
                 let reached = tables.iter().filter(|(filter, _)| satisfies(&common) && satisfies(filter));
                 reached.map(|(_, weight)| weight).sum::<u64>()

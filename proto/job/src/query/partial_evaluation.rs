@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::filter::{Filter, Truth};
+use super::filter::{Filter, SqlBool};
 
 /// The constants that a column's cells are compared with.
 #[derive(Default)]
@@ -22,7 +22,7 @@ struct Constants<'a> {
 #[derive(Default)]
 pub(super) struct Columns<'a> {
     constants: BTreeMap<&'a str, Constants<'a>>,
-    truth_tables: BTreeMap<&'a str, Vec<Vec<Truth>>>,
+    truth_tables: BTreeMap<&'a str, Vec<Vec<SqlBool>>>,
 }
 
 impl<'a> Columns<'a> {
@@ -57,7 +57,7 @@ impl<'a> Columns<'a> {
     pub(super) fn value_classes(&self) -> Vec<Vec<usize>> {
         let classes_of_column = |column: &&str| {
             let truth_tables = self.truth_tables.get(column).map(Vec::as_slice).unwrap_or_default();
-            let truths_of_class = |class: usize| -> Vec<Option<Truth>> {
+            let truths_of_class = |class: usize| -> Vec<Option<SqlBool>> {
                 truth_tables.iter().map(|truths| truths.get(class).copied()).collect()
             };
             let mut seen = BTreeSet::new();
@@ -71,7 +71,7 @@ impl<'a> Columns<'a> {
 impl Constants<'_> {
     /// Returns a comparison's truth value for each class: missing, any other text, each mentioned text, and the numbers
     /// below, at and above each constant.
-    fn truths(&self, filter: &Filter) -> Vec<Truth> {
+    fn truths(&self, filter: &Filter) -> Vec<SqlBool> {
         // Numeric classes alternate: even indices are the gaps between constants, and odd ones the constants.
         let position = |to: &f64| 2 * self.numbers.partition_point(|number| number < to) + 1;
         let numbers = 0..=2 * self.numbers.len();
@@ -79,20 +79,20 @@ impl Constants<'_> {
         match filter {
             Filter::In { values, .. } => {
                 let listed: BTreeSet<&str> = values.iter().map(String::as_str).collect();
-                let texts = texts.map(|text| Truth::from_bool(listed.contains(text)));
-                let others = [Truth::Unknown, Truth::No].into_iter();
-                others.chain(texts).chain(numbers.map(|_| Truth::No)).collect()
+                let texts = texts.map(|text| SqlBool::from_bool(listed.contains(text)));
+                let others = [SqlBool::Unknown, SqlBool::No].into_iter();
+                others.chain(texts).chain(numbers.map(|_| SqlBool::No)).collect()
             }
             Filter::Compare { is, to, .. } => {
                 let constant = position(to) as f64;
                 let numbers =
-                    numbers.map(|number| Truth::from_bool(is.holds(number as f64, constant)));
-                let others = [Truth::Unknown; 2].into_iter();
-                others.chain(texts.map(|_| Truth::Unknown)).chain(numbers).collect()
+                    numbers.map(|number| SqlBool::from_bool(is.holds(number as f64, constant)));
+                let others = [SqlBool::Unknown; 2].into_iter();
+                others.chain(texts.map(|_| SqlBool::Unknown)).chain(numbers).collect()
             }
             _ => {
-                let others = [Truth::Yes, Truth::No].into_iter();
-                others.chain(texts.map(|_| Truth::No)).chain(numbers.map(|_| Truth::No)).collect()
+                let others = [SqlBool::Yes, SqlBool::No].into_iter();
+                others.chain(texts.map(|_| SqlBool::No)).chain(numbers.map(|_| SqlBool::No)).collect()
             }
         }
     }
@@ -111,11 +111,11 @@ impl PossibleTruths {
     const NOTHING: Self = Self { no: false, unknown: false, yes: false };
     const YES: Self = Self { yes: true, ..Self::NOTHING };
 
-    fn with(self, truth: Truth) -> Self {
+    fn with(self, truth: SqlBool) -> Self {
         Self {
-            no: self.no | (truth == Truth::No),
-            unknown: self.unknown | (truth == Truth::Unknown),
-            yes: self.yes | (truth == Truth::Yes),
+            no: self.no | (truth == SqlBool::No),
+            unknown: self.unknown | (truth == SqlBool::Unknown),
+            yes: self.yes | (truth == SqlBool::Yes),
         }
     }
 
@@ -141,7 +141,7 @@ pub(super) enum Condition {
     Any(Vec<Condition>),
     Not(Box<Condition>),
     /// A test of one column: its index, its truth value per class, and the union of those values.
-    Cell(usize, Vec<Truth>, PossibleTruths),
+    Cell(usize, Vec<SqlBool>, PossibleTruths),
 }
 
 impl Condition {

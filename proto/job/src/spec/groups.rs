@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{DataSpec, Mistakes, SpecError};
+use super::{DataSpec, ErrorCollector, SpecError};
 
 /// Maximum number of group columns.
 const MAX_COLUMNS: usize = 8;
@@ -87,7 +87,7 @@ impl GroupSpec {
 /// Validates each group definition, and checks that its column is listed once and is neither the label nor the person
 /// column.
 pub(super) fn check(data: &DataSpec) -> Result<(), SpecError> {
-    let mut errors = Mistakes::default();
+    let mut errors = ErrorCollector::default();
     errors.require(data.groups.len() <= MAX_COLUMNS, "data.groups", "may have at most 8 columns");
     let mut columns = BTreeSet::new();
     for groups in &data.groups {

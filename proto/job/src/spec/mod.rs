@@ -63,7 +63,7 @@ pub use text::{MAX_CONTEXT, MAX_VOCABULARY, TextSpec, TokenizerSpec};
 pub use training::{LocalSpec, OptimiserKind, TrainingSpec};
 pub use uses::FeatureUse;
 pub use validation_errors::SpecError;
-pub(crate) use validation_errors::{Mistakes, require};
+pub(crate) use validation_errors::{ErrorCollector, require};
 
 /// Maximum number of agencies in a simulation without masking; real jobs have [`MAX_ROSTER`] at most.
 pub const MAX_SIMULATED_AGENCIES: usize = 20_000;
@@ -216,7 +216,7 @@ impl JobSpec {
     }
 
     fn validate_with(&self, max_agencies: usize) -> Result<(), SpecError> {
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         errors.check(check_name("name", &self.name));
         errors.check(check_name("dataset", &self.dataset));
         errors.check(check_line("description", &self.description, MAX_DESCRIPTION_CHARS));
@@ -243,7 +243,7 @@ impl JobSpec {
 
     /// Validates the sections of a training job.
     fn validate_learning(&self) -> Result<(), SpecError> {
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         let require_section = |name: &str, is_missing: bool| {
             if is_missing {
                 Err(SpecError::new(name, format!("missing field `{name}`")))
@@ -286,7 +286,7 @@ impl JobSpec {
 }
 
 fn check_agencies(agencies: &[String], limit: usize) -> Result<(), SpecError> {
-    let mut errors = Mistakes::default();
+    let mut errors = ErrorCollector::default();
     let count = agencies.len();
     if count < 3 {
         let problem = format!(

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_dp::{Compact, NoiseScope, Wording};
 
-use super::{Mistakes, SpecError, require};
+use super::{ErrorCollector, SpecError, require};
 use crate::serde_defaults::not_given;
 use crate::version::legacy;
 
@@ -165,7 +165,7 @@ pub(super) fn default_statistics_noise() -> f64 {
 impl PrivacySpec {
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         let positive = |v: f64| v.is_finite() && v > 0.0;
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         let rate_is_valid = positive(self.sampling_rate) && self.sampling_rate <= 1.0;
         let delta = self.delta > 0.0 && self.delta < 0.01;
         for (field, value, is_valid, bounds) in [
@@ -227,7 +227,7 @@ impl AdaptiveClip {
         let field = |name: &str| format!("privacy.adaptive_clip.{name}");
         let problem = "mode \"none\" has no clip norm to adapt: remove `adaptive_clip`";
         require(mode.is_private(), "privacy.adaptive_clip", problem)?;
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         let quantile = self.quantile > 0.0 && self.quantile < 1.0;
         errors.require(quantile, &field("quantile"), "must be in (0, 1)");
         let rate_is_valid = self.learning_rate > 0.0 && self.learning_rate <= 1.0;

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_secagg::{MAX_COMPLETE_GRAPH, ParameterError, Thresholds};
 
-use super::{Mistakes, SpecError};
+use super::{ErrorCollector, SpecError};
 use crate::serde_defaults::is_default;
 use crate::version::Version;
 
@@ -115,7 +115,7 @@ impl SecureAggregationSpec {
     }
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         for (field, is_valid, bounds) in [
             (
                 "corrupt_fraction",

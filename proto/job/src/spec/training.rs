@@ -5,7 +5,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Mistakes, SpecError};
+use super::{ErrorCollector, SpecError};
 use crate::model::server_rule::ServerRule;
 use crate::serde_defaults::is_default;
 
@@ -133,7 +133,7 @@ impl TrainingSpec {
     }
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         let rounds = (1..=100_000).contains(&self.rounds);
         errors.require(rounds, "training.rounds", "must be between 1 and 100,000");
         let text = "must be finite and positive";
@@ -160,7 +160,7 @@ fn is_valid_learning_rate(rate: f32) -> bool {
 
 impl LocalSpec {
     pub(super) fn validate(&self) -> Result<(), SpecError> {
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         let momentum_fits_optimiser = self.optimiser != OptimiserKind::Adam || self.momentum == 0.0;
         for (field, is_valid, bounds) in [
             ("epochs", (1..=1000).contains(&self.epochs), "must be between 1 and 1000"),

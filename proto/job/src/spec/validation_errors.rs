@@ -1,6 +1,6 @@
 //! Collects a specification's validation errors, in the order in which they are found.
 
-use tributary_settings::{Mistake, format_mistakes};
+use tributary_settings::{SettingError, format_mistakes};
 
 /// Maximum number of mistakes reported; a longer list would not help.
 const MAX_MISTAKES: usize = 32;
@@ -14,7 +14,7 @@ pub struct SpecError {
     /// What is wrong and what is allowed.
     pub problem: String,
     /// The errors after the first.
-    pub others: Vec<Mistake>,
+    pub others: Vec<SettingError>,
 }
 
 impl SpecError {
@@ -23,8 +23,8 @@ impl SpecError {
     }
 
     /// Returns all mistakes in order.
-    pub(crate) fn mistakes(&self) -> Vec<Mistake> {
-        let first = Mistake { field: self.field.clone(), problem: self.problem.clone() };
+    pub(crate) fn mistakes(&self) -> Vec<SettingError> {
+        let first = SettingError { field: self.field.clone(), problem: self.problem.clone() };
         [first].into_iter().chain(self.others.iter().cloned()).collect()
     }
 
@@ -34,7 +34,7 @@ impl SpecError {
         let prefixed = |field: String| format!("{section}.{field}");
         let others = self.others.into_iter();
         let others =
-            others.map(|other| Mistake { field: prefixed(other.field), ..other }).collect();
+            others.map(|other| SettingError { field: prefixed(other.field), ..other }).collect();
         Self { field: prefixed(self.field), problem: self.problem, others }
     }
 
@@ -45,7 +45,7 @@ impl SpecError {
     }
 }
 
-/// Returns an error unless the condition holds. Like [`Mistakes::require`], for checks that stop at their first
+/// Returns an error unless the condition holds. Like [`ErrorCollector::require`], for checks that stop at their first
 /// mistake.
 pub(crate) fn require(
     condition: bool,
@@ -57,11 +57,11 @@ pub(crate) fn require(
 
 /// Collects validation errors in the order in which they are found.
 #[derive(Debug, Default)]
-pub(crate) struct Mistakes(Vec<Mistake>);
+pub(crate) struct ErrorCollector(Vec<SettingError>);
 
-impl Mistakes {
+impl ErrorCollector {
     /// Starts with the mistakes found while parsing the file.
-    pub(crate) fn new(mistakes: Vec<Mistake>) -> Self {
+    pub(crate) fn new(mistakes: Vec<SettingError>) -> Self {
         Self(mistakes)
     }
 
@@ -75,7 +75,7 @@ impl Mistakes {
 
     /// Records a mistake, unless it is a duplicate or the limit is reached.
     pub(crate) fn report(&mut self, field: impl Into<String>, problem: impl Into<String>) {
-        let mistake = Mistake { field: field.into(), problem: problem.into() };
+        let mistake = SettingError { field: field.into(), problem: problem.into() };
         if self.0.len() < MAX_MISTAKES && !self.0.contains(&mistake) {
             self.0.push(mistake);
         }
@@ -96,7 +96,7 @@ impl Mistakes {
     pub(crate) fn into_result(self) -> Result<(), SpecError> {
         let mut all = self.0.into_iter();
         match all.next() {
-            Some(Mistake { field, problem }) => {
+            Some(SettingError { field, problem }) => {
                 Err(SpecError { field, problem, others: all.collect() })
             }
             None => Ok(()),
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn all_mistakes_are_one_error_with_the_first_in_front() {
-        let mut found = Mistakes::default();
+        let mut found = ErrorCollector::default();
         assert!(found.check(Ok(())) && found.is_empty());
         found.require(true, "a", "is fine");
         found.report("a", "must be 1");
@@ -121,8 +121,8 @@ mod tests {
         let text = "job specification: 2 mistakes\n  a: must be 1\n  b: must be 2";
         assert_eq!(error.to_string(), text);
         assert_eq!(error.first().to_string(), "job specification: a: must be 1");
-        assert!(Mistakes::default().into_result().is_ok());
-        let mut many = Mistakes::default();
+        assert!(ErrorCollector::default().into_result().is_ok());
+        let mut many = ErrorCollector::default();
         (0..100).for_each(|i| many.report(i.to_string(), "is wrong"));
         assert_eq!(many.into_result().unwrap_err().others.len(), MAX_MISTAKES - 1);
     }

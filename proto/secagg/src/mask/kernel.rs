@@ -19,7 +19,7 @@ pub enum Kernel {
     Armv8Ce,
     /// The AES-CTR of the cryptographic module, AWS-LC. It runs on every machine, and is the only kernel used in FIPS
     /// mode.
-    Module,
+    AwsLc,
     /// The constant-time `aes` and `ctr` crates, which run on every machine.
     Portable,
 }
@@ -31,7 +31,7 @@ impl Kernel {
         Self::VaesAvx2,
         Self::AesNi,
         Self::Armv8Ce,
-        Self::Module,
+        Self::AwsLc,
         Self::Portable,
     ];
 
@@ -43,7 +43,7 @@ impl Kernel {
             Self::VaesAvx2 => "vaes-avx2",
             Self::AesNi => "aes-ni",
             Self::Armv8Ce => "armv8-ce",
-            Self::Module => "aws-lc",
+            Self::AwsLc => "aws-lc",
             Self::Portable => "portable",
         }
     }
@@ -77,7 +77,7 @@ impl Kernel {
                 std::arch::is_aarch64_feature_detected!("neon")
                     && std::arch::is_aarch64_feature_detected!("aes")
             }
-            Self::Module | Self::Portable => true,
+            Self::AwsLc | Self::Portable => true,
             #[allow(unreachable_patterns, reason = "which kernels exist depends on the target")]
             _ => false,
         }
@@ -115,7 +115,7 @@ pub fn kernel() -> Kernel {
     static IN_USE: OnceLock<Kernel> = OnceLock::new();
     *IN_USE.get_or_init(|| {
         if crate::fips::is_enabled() {
-            return Kernel::Module;
+            return Kernel::AwsLc;
         }
         Kernel::available()
             .into_iter()

@@ -33,7 +33,7 @@ enum Engine {
     #[cfg(target_arch = "aarch64")]
     Armv8Ce(Schedule),
     /// The AES-CTR of the cryptographic module, AWS-LC.
-    Module(Box<EncryptingKey>),
+    AwsLc(Box<EncryptingKey>),
     Portable(Box<Aes256>),
 }
 
@@ -55,7 +55,7 @@ impl Stream {
             // SAFETY: `is_available` has just detected NEON and its AES instructions.
             #[cfg(target_arch = "aarch64")]
             Kernel::Armv8Ce => Engine::Armv8Ce(unsafe { neon::expand(key) }),
-            Kernel::Module => Engine::Module(Box::new(module::expand(key))),
+            Kernel::AwsLc => Engine::AwsLc(Box::new(module::expand(key))),
             _ => Engine::Portable(Box::new(Aes256::new(key.into()))),
         })
     }
@@ -131,7 +131,7 @@ impl Stream {
             Engine::Armv8Ce(schedule) => unsafe {
                 neon::apply::<L, MINUS>(schedule.keys(), first, groups);
             },
-            Engine::Module(key) => module::apply::<L, MINUS>(key, first, groups),
+            Engine::AwsLc(key) => module::apply::<L, MINUS>(key, first, groups),
             Engine::Portable(cipher) => portable::apply::<L, MINUS>(cipher, first, groups),
         }
     }

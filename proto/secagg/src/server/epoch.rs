@@ -1,6 +1,6 @@
 //! Key epoch setup at the aggregator, which relays public keys and encapsulations and learns no secret key.
 //!
-//! It collects each node's *hello* (public keys and a coin commitment) and broadcasts their list, the *roll*. If the
+//! It collects each node's *hello* (public keys and a coin commitment) and broadcasts their list, the *hello_list*. If the
 //! communication graph is sparse, the aggregator then collects the *coins*, the nodes' random contributions to the
 //! graph.
 
@@ -40,12 +40,12 @@ pub struct ServerEpoch {
     stage: Stage,
 }
 
-/// The stage of setup. The first four are named after the message that they collect from each node: `EpochHello`,
+/// The stage of setup. The first four stages each collect one message from every node: `EpochHello`,
 /// `EpochReveal`, `EpochKem` and `EpochDone`.
 enum Stage {
     Hellos(BTreeMap<NodeIndex, EpochHello>),
     Reveals {
-        roll: Roll,
+        hello_list: HelloList,
         coins: BTreeMap<NodeIndex, [u8; 32]>,
     },
     Kems {
@@ -53,7 +53,7 @@ enum Stage {
         graph: Graph,
         kems: BTreeMap<NodeIndex, EpochKem>,
     },
-    Dones {
+    Confirmations {
         facts: EpochFacts,
         graph: Graph,
         recipients: NodeSet,
@@ -63,7 +63,7 @@ enum Stage {
     Aborted,
 }
 
-struct Roll {
+struct HelloList {
     hellos: BTreeMap<NodeIndex, EpochHello>,
     digest: Digest,
 }
@@ -140,14 +140,14 @@ impl ServerEpoch {
             Stage::Hellos(hellos) => {
                 self.invited().difference(&NodeSet::from_nodes(size, hellos.keys().copied()))
             }
-            Stage::Reveals { roll, coins } => {
-                NodeSet::from_nodes(size, roll.hellos.keys().copied())
+            Stage::Reveals { hello_list, coins } => {
+                NodeSet::from_nodes(size, hello_list.hellos.keys().copied())
                     .difference(&NodeSet::from_nodes(size, coins.keys().copied()))
             }
             Stage::Kems { facts, kems, .. } => {
                 facts.members.difference(&NodeSet::from_nodes(size, kems.keys().copied()))
             }
-            Stage::Dones { recipients, dones, .. } => {
+            Stage::Confirmations { recipients, dones, .. } => {
                 recipients.difference(&NodeSet::from_nodes(size, dones.keys().copied()))
             }
             Stage::Complete(_) | Stage::Aborted => NodeSet::new(size),
@@ -227,18 +227,18 @@ impl ServerEpoch {
     fn on_reveal(&mut self, from: NodeIndex, reveal: &EpochReveal) -> Result<(), Fault> {
         let refuse = |what: &str| Err(Fault::node(from, what));
         let context = self.context;
-        let (roll, coins) = match &mut self.stage {
-            Stage::Reveals { roll, coins } => (roll, coins),
+        let (hello_list, coins) = match &mut self.stage {
+            Stage::Reveals { hello_list, coins } => (hello_list, coins),
             Stage::Hellos(_) => {
                 return refuse("revealed its coin before it received the other nodes' commitments");
             }
             _ => return Ok(()),
         };
-        let Some(hello) = roll.hellos.get(&from) else {
+        let Some(hello) = hello_list.hellos.get(&from) else {
             let what = "the sender is not in the epoch".to_owned();
             return Err(Fault::Stale { who: Party::Node(from), what });
         };
-        if reveal.roll != roll.digest {
+        if reveal.hello_list != hello_list.digest {
             return refuse("revealed its graph randomness for a different member list");
         }
         if coin_commitment(&context, from, &reveal.coin) != hello.entry.coin {
@@ -293,7 +293,7 @@ impl ServerEpoch {
     fn on_done(&mut self, from: NodeIndex, done: EpochDone) -> Result<(), Fault> {
         let refuse = |what: &str| Err(Fault::node(from, what));
         let (facts, graph, recipients, dones) = match &mut self.stage {
-            Stage::Dones { facts, graph, recipients, dones } => (facts, graph, recipients, dones),
+            Stage::Confirmations { facts, graph, recipients, dones } => (facts, graph, recipients, dones),
             Stage::Complete(_) | Stage::Aborted => return Ok(()),
             _ => return refuse("confirmed its keys before the key exchange finished"),
         };
@@ -323,9 +323,9 @@ impl ServerEpoch {
     fn close(&mut self, out: &mut Vec<ServerOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Aborted) {
             Stage::Hellos(hellos) => self.close_hellos(hellos, out),
-            Stage::Reveals { roll, coins } => self.close_reveals(roll, coins, out),
+            Stage::Reveals { hello_list, coins } => self.close_reveals(hello_list, coins, out),
             Stage::Kems { facts, graph, kems } => self.close_kems(facts, graph, &kems, out),
-            Stage::Dones { facts, recipients, dones, .. } => {
+            Stage::Confirmations { facts, recipients, dones, .. } => {
                 self.close_dones(facts, &recipients, &dones, out)
             }
             finished => finished,
@@ -344,26 +344,26 @@ impl ServerEpoch {
         }
         let entries = hellos.values().map(|hello| hello.entry.clone()).collect();
         let message = EpochHellos { context: self.context, hellos: entries };
-        let roll = Roll { hellos, digest: message.roll(roster) };
+        let hello_list = HelloList { hellos, digest: message.hello_list(roster) };
         out.push(ServerOutput::SendAll(members, message.into()));
         if roster.thresholds.is_complete() {
-            return self.send_peers(roll, Vec::new(), Digest::ZERO, out);
+            return self.send_peers(hello_list, Vec::new(), Digest::ZERO, out);
         }
-        Stage::Reveals { roll, coins: BTreeMap::new() }
+        Stage::Reveals { hello_list, coins: BTreeMap::new() }
     }
 
     fn close_reveals(
         &mut self,
-        roll: Roll,
+        hello_list: HelloList,
         coins: BTreeMap<NodeIndex, [u8; 32]>,
         out: &mut Vec<ServerOutput>,
     ) -> Stage {
         let silent: Vec<NodeIndex> =
-            roll.hellos.keys().filter(|node| !coins.contains_key(node)).copied().collect();
+            hello_list.hellos.keys().filter(|node| !coins.contains_key(node)).copied().collect();
         if silent.is_empty() {
             let coins: Vec<_> = coins.into_iter().collect();
-            let coin = joint_coin(&roll.digest, &coins);
-            return self.send_peers(roll, coins, coin, out);
+            let coin = joint_coin(&hello_list.digest, &coins);
+            return self.send_peers(hello_list, coins, coin, out);
         }
         for node in silent {
             self.excluded.insert(node);
@@ -388,24 +388,24 @@ impl ServerEpoch {
 
     fn send_peers(
         &self,
-        roll: Roll,
+        hello_list: HelloList,
         coins: Vec<(NodeIndex, [u8; 32])>,
         coin: Digest,
         out: &mut Vec<ServerOutput>,
     ) -> Stage {
         let roster = &self.config.roster;
-        let members = NodeSet::from_nodes(roster.size(), roll.hellos.keys().copied());
+        let members = NodeSet::from_nodes(roster.size(), hello_list.hellos.keys().copied());
         let graph = Graph::new(&roster.thresholds, &coin);
         for node in members.iter() {
             let peers = graph.peers(node).intersection(&members);
             let keys_of = |peer: NodeIndex| -> Option<(NodeIndex, PublicKeys)> {
-                roll.hellos.get(&peer).map(|hello| (peer, hello.keys.clone()))
+                hello_list.hellos.get(&peer).map(|hello| (peer, hello.keys.clone()))
             };
             let keys = peers.iter().filter_map(keys_of).collect();
             let message = EpochPeers { context: self.context, coins: coins.clone(), keys };
             out.push(ServerOutput::Send(node, message.into()));
         }
-        let transcript = transcript(&roll.digest, &coin);
+        let transcript = transcript(&hello_list.digest, &coin);
         let facts = EpochFacts { epoch: self.epoch, transcript, coin, members };
         Stage::Kems { facts, graph, kems: BTreeMap::new() }
     }
@@ -443,7 +443,7 @@ impl ServerEpoch {
             };
             out.push(ServerOutput::Send(node, message.into()));
         }
-        Stage::Dones { facts, graph, recipients: members, dones: BTreeMap::new() }
+        Stage::Confirmations { facts, graph, recipients: members, dones: BTreeMap::new() }
     }
 
     /// Completes the epoch. A failed key confirmation cannot be attributed to either node of the pair, so the dispute

@@ -214,13 +214,13 @@ fn violations(plan: impl Fn(u64) -> Plan) -> Vec<String> {
 }
 
 #[test]
-fn a_driver_that_forgets_the_charge_is_found() {
+fn driver_that_omits_the_budget_charge_is_detected() {
     let found = violations(|seed| Plan { driver: Driver::ForgetsCharge, ..Plan::fault_free(seed) });
     assert!(found.len() == 12 && found.iter().all(|what| what.contains("durably charged 0 times")));
 }
 
 #[test]
-fn a_driver_that_restores_an_old_epoch_is_found() {
+fn driver_that_restores_an_old_epoch_is_detected() {
     let crash = (CrashTarget::Node(NodeIndex(1)), Step::Message(Kind::Ready), CrashTiming::Before);
     let found = violations(|seed| Plan {
         driver: Driver::RestoresOldBackup,

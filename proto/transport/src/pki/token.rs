@@ -39,7 +39,7 @@ pub struct EnrolmentToken {
 pub enum TokenError {
     /// The prefix is wrong.
     #[error("an enrolment token starts with {PREFIX}")]
-    Prefix,
+    WrongPrefix,
     /// The token is truncated or mistyped.
     #[error("the enrolment token is damaged; copy it again in full")]
     Damaged,
@@ -74,9 +74,9 @@ impl EnrolmentToken {
     /// Reads a token; surrounding white space is ignored.
     ///
     /// # Errors
-    /// [`TokenError::Prefix`] or [`TokenError::Damaged`].
+    /// [`TokenError::WrongPrefix`] or [`TokenError::Damaged`].
     pub fn parse(text: &str) -> Result<Self, TokenError> {
-        let encoded = text.trim().strip_prefix(PREFIX).ok_or(TokenError::Prefix)?;
+        let encoded = text.trim().strip_prefix(PREFIX).ok_or(TokenError::WrongPrefix)?;
         let bytes = URL_SAFE_NO_PAD.decode(encoded).map_err(|_| TokenError::Damaged)?;
         Self::from_bytes(&Zeroizing::new(bytes)).ok_or(TokenError::Damaged)
     }
@@ -239,7 +239,7 @@ mod tests {
     #[test]
     fn truncated_or_altered_token_is_rejected() {
         let text = token("north").to_string();
-        assert_eq!(EnrolmentToken::parse(&text[1..]).unwrap_err(), TokenError::Prefix);
+        assert_eq!(EnrolmentToken::parse(&text[1..]).unwrap_err(), TokenError::WrongPrefix);
         for cut in PREFIX.len()..text.len() {
             assert_eq!(EnrolmentToken::parse(&text[..cut]).unwrap_err(), TokenError::Damaged);
         }

@@ -18,7 +18,7 @@ use crate::pki::identity::{self, TrustDomain};
 /// An error: the server did not present the CA whose fingerprint is in the enrolment token.
 #[derive(Debug, thiserror::Error)]
 #[error("the certificate chain does not contain the pinned CA {expected}")]
-pub(crate) struct Pinned {
+pub(crate) struct PinMismatch {
     pub(crate) expected: Fingerprint,
 }
 
@@ -54,7 +54,7 @@ impl ServerCertVerifier for AggregatorVerifier {
                 let pinned_root =
                     intermediates.iter().find(|der| Fingerprint::from_der(der) == *ca);
                 let pinned_root = pinned_root
-                    .ok_or_else(|| custom_certificate_error(Pinned { expected: *ca }))?;
+                    .ok_or_else(|| custom_certificate_error(PinMismatch { expected: *ca }))?;
                 root_store(vec![pinned_root.clone().into_owned()]).map_err(Error::General)?
             }
         };

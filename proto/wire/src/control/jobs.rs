@@ -126,7 +126,7 @@ pub struct ArrangeJob {
     /// The job.
     pub job: JobName,
     /// The action to apply.
-    pub arrangement: Arrangement,
+    pub arrangement: JobAction,
 }
 
 impl TryFrom<v1::ArrangeJobRequest> for ArrangeJob {
@@ -135,7 +135,7 @@ impl TryFrom<v1::ArrangeJobRequest> for ArrangeJob {
     fn try_from(m: v1::ArrangeJobRequest) -> Result<Self, WireError> {
         Ok(Self {
             job: JobName::parse("arrange.job", m.job)?,
-            arrangement: Arrangement::parse("arrange.arrangement", m.arrangement)?,
+            arrangement: JobAction::parse("arrange.arrangement", m.arrangement)?,
         })
     }
 }
@@ -148,7 +148,7 @@ impl From<ArrangeJob> for v1::ArrangeJobRequest {
 
 /// An action on a queued or finished job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Arrangement {
+pub enum JobAction {
     /// Keep the job waiting until it is released.
     Hold,
     /// Let a held job be scheduled again.
@@ -159,7 +159,7 @@ pub enum Arrangement {
     Retire,
 }
 
-impl Arrangement {
+impl JobAction {
     /// All variants, in schema order.
     pub const ALL: [Self; 4] = [Self::Hold, Self::Release, Self::First, Self::Retire];
 }

@@ -1,6 +1,6 @@
 //! Conversions between reason codes and their protobuf enum numbers. Unknown numbers and 0 (unspecified) are rejected.
 
-use crate::control::Arrangement;
+use crate::control::JobAction;
 use crate::error::WireError;
 use crate::session::{
     JobOutcome, RefusalCode, RefusalDetail, ReportCode, SessionRefusalCode, StudyAnswer,
@@ -89,7 +89,7 @@ code!(
     [Version, BadHello, BadFrame, UnknownAgency, Revoked, Replaced, Busy, ShuttingDown]
 );
 code!(JobOutcome, JobOutcome, [Completed, Stopped, Refused, Cancelled]);
-code!(Arrangement, JobArrangement, [Hold, Release, First, Retire]);
+code!(JobAction, JobArrangement, [Hold, Release, First, Retire]);
 
 #[cfg(test)]
 mod tests {
@@ -118,6 +118,6 @@ mod tests {
         check(SessionRefusalCode::ALL, SessionRefusalCode::to_wire, SessionRefusalCode::parse);
         check(StudyAnswer::ALL, StudyAnswer::to_wire, StudyAnswer::parse);
         check(JobOutcome::ALL, JobOutcome::to_wire, JobOutcome::parse);
-        check(&Arrangement::ALL, Arrangement::to_wire, Arrangement::parse);
+        check(&JobAction::ALL, JobAction::to_wire, JobAction::parse);
     }
 }

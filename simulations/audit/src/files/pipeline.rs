@@ -13,7 +13,7 @@ use tributary_training::ReferenceTrainer;
 
 use super::super::mechanism::{NodePipeline, Seed};
 use super::super::mutants::{Mutant, MutantPipeline};
-use super::tasks::{Task, Work};
+use super::tasks::{Task, ReleaseInputs};
 
 /// One agency's inputs to one release (the noisy sum of a query or of a round).
 pub struct FileCall<'a> {
@@ -48,13 +48,13 @@ impl FilePipeline for NodePipeline {
 fn vector(
     call: &FileCall<'_>,
     operation: &OperationPlan,
-    work: &Work,
+    work: &ReleaseInputs,
 ) -> Result<Vec<i64>, SimulationError> {
     let mapping = Some(call.mapping).filter(|mapping| !mapping.is_empty());
     let records = Records::new(call.file.to_owned(), Source::default(), mapping);
     let (records, key) = (records.map_err(SimulationError::Data)?, call.seed.key());
     let lanes = match work {
-        Work::Query(query) => {
+        ReleaseInputs::Query(query) => {
             let grid = call.task.release().grid();
             let grid = grid.ok_or_else(|| {
                 SimulationError::Data(
@@ -65,7 +65,7 @@ fn vector(
             let counted = records.compute_sums(query, &[], grid, &mut rng)?;
             audit::answer_vector(operation, &counted.sums, call.noise, key)
         }
-        Work::Round { job, state } => {
+        ReleaseInputs::Round { job, state } => {
             let spec = job.spec();
             let (data, _) = records.load(&spec.data, &Assets::none())?;
             let mut trainer = ReferenceTrainer::new(&spec.model, spec.data.input_width(), 1);
@@ -87,10 +87,10 @@ impl FilePipeline for MutantPipeline {
             Mutant::RowsSwallowed => rewritten(truncate_at_open_quote),
             Mutant::MissingFilled => rewritten(forward_fill),
             Mutant::PersonsUnbounded => match work {
-                Work::Query(query) if query.person.is_some() => {
+                ReleaseInputs::Query(query) if query.person.is_some() => {
                     let mut query = query.clone();
                     query.person.iter_mut().for_each(|person| person.records = 1000);
-                    vector(call, operation, &Work::Query(query))
+                    vector(call, operation, &ReleaseInputs::Query(query))
                 }
                 _ => vector(call, operation, work),
             },

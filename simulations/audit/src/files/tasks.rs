@@ -87,14 +87,14 @@ pub struct Task {
     /// The plan of the release.
     pub operation: OperationPlan,
     /// The computation to run.
-    pub work: Work,
+    pub work: ReleaseInputs,
     /// The sampler of an agency's noise share.
     pub(super) noise: DiscreteGaussian,
     release: Release,
 }
 
 /// The inputs of a release other than the table.
-pub enum Work {
+pub enum ReleaseInputs {
     /// The sums of a query.
     Query(Box<QuerySpec>),
     /// A round of a job.
@@ -111,7 +111,7 @@ impl Task {
         name: String,
         protects_persons: bool,
         operation: OperationPlan,
-        work: Work,
+        work: ReleaseInputs,
     ) -> Result<Self, SimulationError> {
         let release = operation.release().cloned();
         let release =
@@ -173,7 +173,7 @@ fn query_task(name: &str, sql: &str, protects_persons: bool) -> Result<Task, Sim
     let spec = spec.map_err(SimulationError::settings)?;
     let plan = Plan::expected(&spec, &[DECLARED; AGENCIES.len()], false)
         .map_err(SimulationError::settings)?;
-    Task::new(name.to_owned(), protects_persons, plan.main().clone(), Work::Query(Box::new(query)))
+    Task::new(name.to_owned(), protects_persons, plan.main().clone(), ReleaseInputs::Query(Box::new(query)))
 }
 
 /// Runs a job without noise, and adds its evaluation and fairness rounds to `tasks`.
@@ -215,7 +215,7 @@ fn add_round_tasks(
         let kind = planned.operation;
         if kind.is_evaluation() || kind.compares_groups() {
             let name_prefix = if protects_persons { "person-" } else { "" };
-            let work = Work::Round { job: Box::new(job.clone()), state: Box::new(state.clone()) };
+            let work = ReleaseInputs::Round { job: Box::new(job.clone()), state: Box::new(state.clone()) };
             let name = format!("{name_prefix}{}", kind.name());
             tasks.push(Task::new(name, protects_persons, planned.clone(), work)?);
         }

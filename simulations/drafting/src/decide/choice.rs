@@ -14,7 +14,7 @@ use crate::detect::leaks::{Leak, MANY_VALUES, Outcomes};
 use crate::detect::sentinels::{FEATURE_STRICTNESS, Measurements, count_of_rows};
 use crate::detect::words::{self, Cleaning};
 use crate::detect::{bounds, codes};
-use crate::options::Reading;
+use crate::options::ColumnOverride;
 use crate::plan::{Plan, reference};
 use crate::profile::columns::{Column, Value};
 
@@ -93,36 +93,36 @@ impl LeftOut {
 /// first.
 pub(crate) fn feature(
     column: &mut Column,
-    reading: Reading,
+    reading: ColumnOverride,
     context: Context<'_>,
     plan: &mut Plan<'_>,
 ) -> Result<FeatureSpec, LeftOut> {
     let is_numeric = match reading {
-        Reading::Ignore => return Err(LeftOut::on_request("is ignored on request")),
-        Reading::Category => false,
-        Reading::Number => true,
-        Reading::Keep | Reading::Automatic => {
+        ColumnOverride::Ignore => return Err(LeftOut::on_request("is ignored on request")),
+        ColumnOverride::Category => false,
+        ColumnOverride::Number => true,
+        ColumnOverride::Keep | ColumnOverride::Automatic => {
             column.texts == 0 || words::is_mostly_numeric(column, context.threshold.min_persons)
         }
     };
     let identifier = identifier(column, is_numeric);
-    if reading == Reading::Automatic {
+    if reading == ColumnOverride::Automatic {
         check_content(column, is_numeric, context.threshold)?;
         check_identifier(column, identifier, context.threshold, plan)?;
     }
     // If the user explicitly asked for the column, a leak causes only a warning.
-    let keeps_leaks = context.keeps_leaks || reading != Reading::Automatic;
+    let keeps_leaks = context.keeps_leaks || reading != ColumnOverride::Automatic;
     check_leak(column, identifier, Context { keeps_leaks, ..context }, plan)?;
     report_missing_markers(column, is_numeric, plan);
     if is_numeric {
         let evidence =
-            code_evidence(column, identifier, context).filter(|_| reading != Reading::Number);
+            code_evidence(column, identifier, context).filter(|_| reading != ColumnOverride::Number);
         let Some(evidence) = evidence else { return Ok(numeric(column, context, plan)) };
         report_category(column, evidence, plan);
-    } else if reading == Reading::Automatic && context.threshold.coverage(column) < MIN_COVERAGE {
+    } else if reading == ColumnOverride::Automatic && context.threshold.coverage(column) < MIN_COVERAGE {
         let reason = format!("has hardly any value that occurs in at least {}", context.threshold);
         return Err(LeftOut::new(reason, true));
-    } else if reading != Reading::Category
+    } else if reading != ColumnOverride::Category
         && column.numbers.count > 0
         && column.values().count() > 2
     {
@@ -256,7 +256,7 @@ fn check_leak(
         Some(Leak::Derived) => Some(
             "gives the target away, like a column that is derived from it or filled in afterwards",
         ),
-        Some(Leak::Separates) => None,
+        Some(Leak::SeparatesClasses) => None,
     };
     if let Some(reason) = reason.filter(|_| !context.keeps_leaks) {
         return Err(LeftOut { is_leak: true, ..LeftOut::new(reason, true) });

@@ -33,7 +33,7 @@ pub(crate) enum Leak {
     /// identifier of persons who have several rows.
     ConstantPerValue,
     /// The classes form separate clusters in the column, which can also happen with a legitimate feature.
-    Separates,
+    SeparatesClasses,
 }
 
 impl Outcomes {
@@ -124,7 +124,7 @@ fn separation(pairs: &[(f64, f64)], distinct_values: usize) -> Option<Leak> {
     let are_clusters = distinct_values > MIN_ROWS
         && gap > WIDE_GAP * range
         && spans.iter().all(|(low, high, _)| low < high);
-    (gap > 0.0).then_some(if are_clusters { Leak::Separates } else { Leak::Derived })
+    (gap > 0.0).then_some(if are_clusters { Leak::SeparatesClasses } else { Leak::Derived })
 }
 
 /// Whether a numeric target is a linear function of a column, up to rounding, or a monotonic one such as its logarithm.

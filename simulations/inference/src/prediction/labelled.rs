@@ -15,7 +15,7 @@ pub(super) const PLACEHOLDER_LABEL: &str = "1";
 
 /// The data to retain for each row, besides the model's inputs.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Extras<'a> {
+pub(super) struct RetainedColumns<'a> {
     /// The identifier column, whose cells are copied to the output.
     pub(super) id: Option<&'a str>,
     /// Whether [`TableObservations::numbers`] is filled.
@@ -57,7 +57,7 @@ pub(super) struct NumberRange {
 pub(super) struct LabelledTable<'a> {
     table: MappedTable<'a>,
     exposure: Option<&'a str>,
-    extras: Extras<'a>,
+    extras: RetainedColumns<'a>,
     reads_text: bool,
     /// The label's index among the selected columns.
     label: Option<usize>,
@@ -71,7 +71,7 @@ impl<'a> LabelledTable<'a> {
         table: MappedTable<'a>,
         spec: &DataSpec,
         exposure: Option<&'a str>,
-        extras: Extras<'a>,
+        extras: RetainedColumns<'a>,
     ) -> Self {
         let (reads_text, row, observed) =
             (spec.text.is_some(), Row::default(), TableObservations::default());

@@ -21,7 +21,7 @@ use tributary_model_files::export::{ExportError, read_with_description};
 use tributary_training::scoring::evaluation::predict;
 use tributary_training::scoring::numeric_targets::to_label_units;
 
-use labelled::Extras;
+use labelled::RetainedColumns;
 use rows::{Rows, format_of_run, load_any};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::data::all_rows;
@@ -117,7 +117,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     let spec = input_spec(&model);
     let formats =
         format.candidates_from_run(&format_of_run(model_folder.unwrap_or(Path::new(".")), table));
-    let extras = Extras { id: id.as_deref(), numbers: xgboost.is_some() };
+    let extras = RetainedColumns { id: id.as_deref(), numbers: xgboost.is_some() };
     let read = load_any((table.as_path(), extras), &formats, &spec, &assets);
     let Rows { data, observations: observed } = read.map_err(with_options)?;
     let mut warnings = warnings::input_warnings(&spec, &data, &observed);

@@ -9,7 +9,7 @@ use tributary_federation::tables::user_tables::{NumberColumns, TableFormat};
 use tributary_job::spec::{DataSpec, LabelSpec};
 use tributary_results::summary::{self, Summary};
 
-use super::labelled::{Extras, LABEL, LabelledTable, PLACEHOLDER_LABEL, TableObservations};
+use super::labelled::{RetainedColumns, LABEL, LabelledTable, PLACEHOLDER_LABEL, TableObservations};
 
 /// The parsed dataset, with the observations made while reading it.
 pub(super) struct Rows {
@@ -29,7 +29,7 @@ pub(super) fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
 
 /// Reads a table in the first of the three formats that gives no error.
 pub(super) fn load_any(
-    table: (&Path, Extras<'_>),
+    table: (&Path, RetainedColumns<'_>),
     [first, others @ ..]: &[TableFormat; 3],
     spec: &DataSpec,
     assets: &Assets,
@@ -51,7 +51,7 @@ pub(super) fn load_any(
 
 /// Reads a table as the test table of a run is read, but without dropping a row.
 fn load(
-    (path, extras): (&Path, Extras<'_>),
+    (path, extras): (&Path, RetainedColumns<'_>),
     format: &TableFormat,
     spec: &DataSpec,
     assets: &Assets,

@@ -101,7 +101,7 @@ pub fn finish(
     task: &FinishTask<'_>,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
-    finish_with(task, None, StateHashes::Every, progress)
+    finish_with(task, None, StateHashes::EveryRound, progress)
 }
 
 /// As [`finish`], for the process that has just simulated the job, reusing the evaluations that `background` computed

@@ -9,7 +9,7 @@ mod privacy;
 mod sections;
 mod sentences;
 mod statement;
-mod strip;
+mod participation_chart;
 
 use std::path::Path;
 

@@ -7,7 +7,7 @@ use tributary_render::{facts, table};
 
 use super::charts;
 use super::sentences::{format_gain, format_thousands, headline, privacy_unit, result};
-use super::strip::{self, Presence, presence_spans};
+use super::participation_chart::{self, Presence, presence_spans};
 use crate::summary::Summary;
 
 /// Renders the title and the summary of the result.
@@ -192,7 +192,7 @@ pub fn participation(summary: &Summary, job_log: &JobLog) -> Markup {
                     " A sum is unmasked only with at least " (summary.min_survivors) " of " (summary.agencies.len()) " agencies in it."
                 }
             }
-            (PreEscaped(strip::strip(summary)))
+            (PreEscaped(participation_chart::strip(summary)))
             ul.legend {
                 li { i."in" {} "in the sum" }
                 li { i.lost {} "dropped out during the round" }

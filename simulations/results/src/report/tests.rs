@@ -199,7 +199,7 @@ fn remarks_are_shown_and_escaped() {
 }
 
 #[test]
-fn a_miscalibrated_model_gets_a_warning_a_curve_and_no_praise() {
+fn miscalibrated_model_is_reported_with_a_warning_and_a_calibration_curve() {
     let group =
         |predicted, observed| Comparison { records: 500.0, predicted, observed, margin: 0.03 };
     let found = Calibration::new(

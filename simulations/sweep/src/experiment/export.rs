@@ -26,7 +26,7 @@ pub fn csv(runs: &[Run]) -> String {
 }
 
 fn index_column(runs: &[Run]) -> Column {
-    Column::Whole((0..).zip(runs).map(|(at, _)| Some(at)).collect())
+    Column::Integer((0..).zip(runs).map(|(at, _)| Some(at)).collect())
 }
 
 fn name_column(runs: &[Run]) -> Column {
@@ -42,7 +42,7 @@ fn metric_columns(runs: &[Run]) -> Frame {
             "problem" | "what" | "mode" => {
                 Column::Text(cells.map(|cell| cell.as_str().map(str::to_owned)).collect())
             }
-            "seed" | "rounds" => Column::Whole(cells.map(|cell| cell.as_i64()).collect()),
+            "seed" | "rounds" => Column::Integer(cells.map(|cell| cell.as_i64()).collect()),
             _ => Column::Real(cells.map(|cell| cell.as_f64()).collect()),
         };
         frame.push(name, column);
@@ -114,7 +114,7 @@ pub fn means(rows: &[Row], runs: &[Run]) -> Frame {
         frame.push(name, Column::from_texts(rows.iter().map(extract).collect()));
     }
     let seeds = rows.iter().map(|row| i64::try_from(row.seeds).ok());
-    frame.push("seeds", Column::Whole(seeds.collect()));
+    frame.push("seeds", Column::Integer(seeds.collect()));
     for (name, ..) in results::figures(rows) {
         // A single value has no interval.
         let interval_bound = |row: &Row, sign: f64| {
@@ -144,8 +144,8 @@ pub fn rounds(runs: &[Run]) -> Frame {
         }
     }
     let mut frame = Frame::default();
-    frame.push("run", Column::Whole(run_indices));
-    frame.push("round", Column::Whole(round_numbers));
+    frame.push("run", Column::Integer(run_indices));
+    frame.push("round", Column::Integer(round_numbers));
     frame.push("epsilon", Column::Real(epsilon));
     frame.push("quality", Column::Real(quality));
     frame

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_alone_is_run_over_its_seeds() {
+    fn scenario_without_varied_settings_runs_once_per_seed() {
         let cells = cells("seeds = [5, 3]").unwrap();
         assert_eq!(cells.iter().map(|cell| cell.cell.seed).collect::<Vec<_>>(), [5, 3]);
         assert!(Arc::ptr_eq(&cells[0].source, &cells[1].source));

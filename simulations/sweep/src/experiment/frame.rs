@@ -17,7 +17,7 @@ use tributary_federation::tables::text_table::add_line;
 #[derive(Debug, Clone, PartialEq)]
 pub enum Column {
     Text(Vec<Option<String>>),
-    Whole(Vec<Option<i64>>),
+    Integer(Vec<Option<i64>>),
     Real(Vec<Option<f64>>),
 }
 
@@ -29,7 +29,7 @@ impl Column {
     /// Creates a column from texts. It is numeric if all of them are numbers.
     pub fn from_texts(texts: Vec<Option<String>>) -> Self {
         if let Some(integers) = parse_numbers(&texts) {
-            return Self::Whole(integers);
+            return Self::Integer(integers);
         }
         match parse_numbers(&texts) {
             Some(real) => Self::Real(real),
@@ -40,7 +40,7 @@ impl Column {
     fn len(&self) -> usize {
         match self {
             Self::Text(cells) => cells.len(),
-            Self::Whole(cells) => cells.len(),
+            Self::Integer(cells) => cells.len(),
             Self::Real(cells) => cells.len(),
         }
     }
@@ -49,7 +49,7 @@ impl Column {
     fn cell(&self, row: usize) -> String {
         match self {
             Self::Text(cells) => cells.get(row).cloned().flatten(),
-            Self::Whole(cells) => cells.get(row).copied().flatten().map(|n| n.to_string()),
+            Self::Integer(cells) => cells.get(row).copied().flatten().map(|n| n.to_string()),
             Self::Real(cells) => cells.get(row).copied().flatten().map(|x| x.to_string()),
         }
         .unwrap_or_default()
@@ -58,7 +58,7 @@ impl Column {
     fn field(&self, name: &str) -> Result<TypePtr, Error> {
         let (physical, logical) = match self {
             Self::Text(_) => (Physical::BYTE_ARRAY, Some(LogicalType::String)),
-            Self::Whole(_) => (Physical::INT64, None),
+            Self::Integer(_) => (Physical::INT64, None),
             Self::Real(_) => (Physical::DOUBLE, None),
         };
         Type::primitive_type_builder(name, physical)
@@ -74,7 +74,7 @@ impl Column {
                     cells.iter().flatten().map(|text| ByteArray::from(text.as_str())).collect();
                 writer.write_batch(&texts, Some(&definition_levels(cells)), None)?;
             }
-            (Self::Whole(cells), ColumnWriter::Int64ColumnWriter(writer)) => {
+            (Self::Integer(cells), ColumnWriter::Int64ColumnWriter(writer)) => {
                 let numbers: Vec<i64> = cells.iter().copied().flatten().collect();
                 writer.write_batch(&numbers, Some(&definition_levels(cells)), None)?;
             }
@@ -174,7 +174,7 @@ mod tests {
     fn columns_have_one_type() {
         let csv = "what,partition.alpha,agencies\n\"a, \"\"b\"\"\",0.1,4\n,1,\n";
         assert_eq!(frame().csv(), csv);
-        assert_eq!(Column::from_texts(vec![None]), Column::Whole(vec![None]));
+        assert_eq!(Column::from_texts(vec![None]), Column::Integer(vec![None]));
     }
 
     #[test]

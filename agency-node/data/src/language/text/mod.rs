@@ -96,7 +96,7 @@ impl<'a> Reader<'a> {
         let pair = text.pair.as_ref().map(|pair| push_column(&mut columns, pair));
         text.prompt_columns().for_each(|column| _ = push_unique_column(&mut columns, column));
         table.select(&columns)?;
-        let layout = if label.is_some() { TextLayout::Whole } else { TextLayout::Windows };
+        let layout = if label.is_some() { TextLayout::SingleRow } else { TextLayout::Windows };
         let tokenizer = Tokenizer::new(text, layout, assets)?;
         let answers = text.has_answers().then(|| AnswerEncoder::new(text, &tokenizer, &columns));
         let masked = text.masked.then(|| MaskedWindows::new(text, &tokenizer)).transpose()?;

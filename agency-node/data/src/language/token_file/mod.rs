@@ -26,7 +26,7 @@ const END_TOKEN_NAMES: [&str; 5] = ["[SEP]", "</s>", "<|endoftext|>", "<|end_of_
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TextLayout {
     /// A labelled text is one row, truncated to the context length and enclosed in the special tokens.
-    Whole,
+    SingleRow,
     /// Texts are concatenated and split into windows. The separator is the only special token.
     Windows,
 }
@@ -111,7 +111,7 @@ impl TokenizerFile {
             )));
         }
         file.with_padding(None);
-        let truncation = (layout == TextLayout::Whole).then(|| tokenizers::TruncationParams {
+        let truncation = (layout == TextLayout::SingleRow).then(|| tokenizers::TruncationParams {
             max_length: text.max_tokens() as usize,
             ..tokenizers::TruncationParams::default()
         });
@@ -174,7 +174,7 @@ impl TokenizerFile {
     pub(crate) fn encode(&self, text: &str, out: &mut Vec<u32>) -> bool {
         // The researcher chooses the tokenizer. A panic on one text must drop only that row, because other parties
         // would notice a node failure.
-        let encode = || self.tokenizer.encode(text, self.layout == TextLayout::Whole);
+        let encode = || self.tokenizer.encode(text, self.layout == TextLayout::SingleRow);
         match catch_unwind(AssertUnwindSafe(encode)) {
             Ok(Ok(encoding)) => out.extend_from_slice(encoding.get_ids()),
             Ok(Err(_)) | Err(_) => return false,

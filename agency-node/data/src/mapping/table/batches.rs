@@ -12,7 +12,7 @@ use crate::source::{Batch, Cell, Row};
 pub(super) struct Batches {
     input: Batch,
     /// The selected columns, followed by the row filter.
-    derived: Vec<Derived>,
+    derived: Vec<DerivedColumn>,
     /// The row filter's results as an encoded column. `holds` stores the same results per dictionary code, and `keep`
     /// per row.
     verdicts: EncodedColumn,
@@ -21,7 +21,7 @@ pub(super) struct Batches {
 }
 
 /// A column that is derived from source columns.
-enum Derived {
+enum DerivedColumn {
     /// Derived from one column, whose dictionary codes it reuses.
     Single(usize),
     /// Derived from several columns, or from none.
@@ -52,7 +52,7 @@ impl MappedTable<'_> {
             || self.sources.iter().map(|source| &source.positions).chain([&self.filter_positions]);
         if derived.is_empty() {
             let width = input_positions().map(Vec::len).sum();
-            derived.extend(input_positions().map(|positions| Derived::new(positions, width)));
+            derived.extend(input_positions().map(|positions| DerivedColumn::new(positions, width)));
         }
         batch.start(self.sources.len());
         (batch.rows, batch.defective) = (input.rows, input.defective);
@@ -89,7 +89,7 @@ impl MappedTable<'_> {
     }
 }
 
-impl Derived {
+impl DerivedColumn {
     /// Creates a column derived from the given positions. `width` is the total number of inputs of all derived columns,
     /// which selects the dictionary's size limit.
     fn new(positions: &[usize], width: usize) -> Self {

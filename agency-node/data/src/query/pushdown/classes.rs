@@ -144,7 +144,7 @@ fn time_classes(
     });
     if parts.clone().any(|(direct, part)| direct.is_summed || !cut_points::is_monotonic(part)) {
         let finest = parts.map(|(_, part)| constant_unit(part)).min_by_key(|(seconds, _)| *seconds);
-        let periods = Periods::Every(finest.map_or(TimeUnit::Second, |(_, unit)| unit));
+        let periods = Periods::EveryUnit(finest.map_or(TimeUnit::Second, |(_, unit)| unit));
         return Classes::Moments { offsets, periods };
     }
     let mut period_starts = BTreeSet::new();

@@ -65,7 +65,7 @@ pub enum Selection {
     /// The column is NULL.
     Null(usize),
     /// The column has one of these values, which come from [`Database::distinct_values`].
-    Among(usize, Vec<String>),
+    InList(usize, Vec<String>),
     /// The column's text parses to a number in this inclusive range. An infinite end is unbounded, and an unbounded
     /// upper end includes NaN.
     Numbers(usize, f64, f64),
@@ -120,7 +120,7 @@ pub enum Periods {
     /// Periods begin at these Unix seconds, in ascending order. The first precedes [`Classes::YEARS`].
     From(Vec<i64>),
     /// Each day, hour, minute or second is a period.
-    Every(TimeUnit),
+    EveryUnit(TimeUnit),
 }
 
 /// The factor `clamp((number - middle) / half_range, -1, 1) ^ power`, where `number` is the row's value in `column`.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::query::{Column, Comparison, Filter, QuerySpec, Truth};
+use tributary_job::query::{Column, Comparison, Filter, QuerySpec, SqlBool};
 
 use super::cut_points::{self, CALENDAR};
 use super::reader::{Reader, TypedColumn};
@@ -117,7 +117,7 @@ impl Selector<'_, '_> {
             row.truncate(at);
             row.push(*value);
             match text {
-                _ if condition.evaluate(&row) != Truth::from_bool(expected) => {}
+                _ if condition.evaluate(&row) != SqlBool::from_bool(expected) => {}
                 Some(text) => texts.push(text.clone()),
                 None => null = Some(Selection::Null(column)),
             }
@@ -127,7 +127,7 @@ impl Selector<'_, '_> {
             return Ok(Selection::ALL_ROWS);
         };
         self.remaining_bytes = remaining_bytes;
-        let among = (!texts.is_empty()).then_some(Selection::Among(column, texts));
+        let among = (!texts.is_empty()).then_some(Selection::InList(column, texts));
         Ok(disjunction(among.into_iter().chain(null).collect()))
     }
 

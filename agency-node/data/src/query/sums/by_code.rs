@@ -1,7 +1,7 @@
 //! Caches the results of conditions, grouping keys and product factors per dictionary code of a dictionary-encoded
 //! batch. The cached results are computed by the same functions as for single rows.
 
-use tributary_job::query::Truth;
+use tributary_job::query::SqlBool;
 
 use crate::query::cells::CellValue;
 use crate::query::condition::{Condition, UNLISTED};
@@ -27,7 +27,7 @@ pub(super) enum BatchCondition {
     All(Vec<BatchCondition>),
     Any(Vec<BatchCondition>),
     Not(Box<BatchCondition>),
-    SingleColumn(Condition, ByCode<Truth>),
+    SingleColumn(Condition, ByCode<SqlBool>),
 }
 
 impl<T: Copy> ByCode<T> {
@@ -87,10 +87,10 @@ impl BatchCondition {
     }
 
     /// Evaluates the condition for each row, without short-circuiting.
-    pub(super) fn evaluate(&mut self, columns: &Columns<'_>) -> Vec<Truth> {
+    pub(super) fn evaluate(&mut self, columns: &Columns<'_>) -> Vec<SqlBool> {
         match self {
-            Self::All(parts) => combine(parts, columns, Truth::Yes, Ord::min),
-            Self::Any(parts) => combine(parts, columns, Truth::No, Ord::max),
+            Self::All(parts) => combine(parts, columns, SqlBool::Yes, Ord::min),
+            Self::Any(parts) => combine(parts, columns, SqlBool::No, Ord::max),
             Self::Not(part) => part.evaluate(columns).into_iter().map(|truth| !truth).collect(),
             Self::SingleColumn(condition, truths) => {
                 truths.update(columns, |row| condition.evaluate(row)).to_vec()
@@ -103,9 +103,9 @@ impl BatchCondition {
 fn combine(
     parts: &mut [BatchCondition],
     columns: &Columns<'_>,
-    default: Truth,
-    join: impl Fn(Truth, Truth) -> Truth,
-) -> Vec<Truth> {
+    default: SqlBool,
+    join: impl Fn(SqlBool, SqlBool) -> SqlBool,
+) -> Vec<SqlBool> {
     let mut truths = vec![default; columns.batch.rows];
     for part in parts {
         let others = part.evaluate(columns);

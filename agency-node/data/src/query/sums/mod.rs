@@ -11,7 +11,7 @@ mod vectors;
 use std::collections::BTreeSet;
 
 use rand_core::CryptoRng;
-use tributary_job::query::{Column, Grid, Key, Measure, QuerySpec, TableLayout, Tally, Truth};
+use tributary_job::query::{Column, Grid, Key, Measure, QuerySpec, TableLayout, Tally, SqlBool};
 
 pub(super) use self::by_code::Columns;
 pub(super) use self::vectors::{BatchAccumulator, BatchMatches};
@@ -144,7 +144,7 @@ impl<'a> RowMatcher<'a> {
         let selected = self.filter.evaluate(row);
         let group = self.groups.iter().fold(0, |group, key| group * key.cells + key.cell(row));
         self.tables.iter().enumerate().map(move |(index, table)| {
-            let holds = selected.min(table.filter.evaluate(row)) == Truth::Yes;
+            let holds = selected.min(table.filter.evaluate(row)) == SqlBool::Yes;
             let band = table.bands.as_ref().map_or(0, |key| key.cell(row));
             let cell = group * table.layout.bands + band;
             (table, RowMatch { table: index, cell, once_per_person: table.counts_persons, holds })

@@ -5,7 +5,7 @@
 //! skipped.
 
 use rand_core::CryptoRng;
-use tributary_job::query::Truth;
+use tributary_job::query::SqlBool;
 
 use super::by_code::{BatchCondition, ByCode, Columns};
 use super::measures::Measures;
@@ -141,8 +141,8 @@ impl BatchMatcher {
         let mut matches = Vec::new();
         for (table, (filter, bands)) in matcher.tables.iter().zip(&mut self.tables) {
             let table_match = filter.evaluate(columns);
-            let passes_both_filters = |(selected, table_match): (&Truth, &Truth)| {
-                (*selected == Truth::Yes) & (*table_match == Truth::Yes)
+            let passes_both_filters = |(selected, table_match): (&SqlBool, &SqlBool)| {
+                (*selected == SqlBool::Yes) & (*table_match == SqlBool::Yes)
             };
             let holds = selected.iter().zip(&table_match).map(passes_both_filters).collect();
             let (mut cells, (outer, inner)) = (groups.clone(), strides(table));

@@ -204,7 +204,7 @@ fn parquet_folder_stays_readable_when_bad_files_are_added() {
     for mapping in [mapping.as_str(), ""] {
         assert_eq!(numbers(root, mapping, "who"), [Some(1.0), Some(2.0), Some(1.0)]);
         let records = Records::new(root.to_owned(), Source::File, Some(mapping)).unwrap();
-        assert_eq!(records.format_changes(crate::records::Extent::Quick).changed.len(), 1);
+        assert_eq!(records.format_changes(crate::records::Extent::FirstRows).changed.len(), 1);
         assert!(records.register().is_err());
     }
 }

@@ -14,9 +14,9 @@ pub(super) enum Class {
     /// A number by the file format's own type, as in Parquet.
     Typed,
     /// One to three digits.
-    Small,
+    ShortInteger,
     /// Any other number without a decimal mark.
-    Unmarked,
+    NoDecimalMark,
     /// A number that needs a decimal point: `12.5`, `1,234.5`, `0.912`.
     Point,
     /// A number with a decimal point whose decimals are all zero: `50.0`.
@@ -50,7 +50,7 @@ pub(super) enum Order {
     DayFirst,
     MonthFirst,
     /// Valid in both orders, which give the same date: `1/1/2024`.
-    Same,
+    Symmetric,
     /// Valid in both orders, which give different dates: `3/4/2024`.
     Ambiguous,
 }
@@ -70,8 +70,8 @@ impl Class {
         Self::Point,
         Self::PointZero,
         Self::Typed,
-        Self::Small,
-        Self::Unmarked,
+        Self::ShortInteger,
+        Self::NoDecimalMark,
         Self::StandardDate,
         Self::True,
         Self::False,
@@ -79,11 +79,11 @@ impl Class {
         Self::Other,
         Self::OrderedDate(0, Order::DayFirst),
         Self::OrderedDate(0, Order::MonthFirst),
-        Self::OrderedDate(0, Order::Same),
+        Self::OrderedDate(0, Order::Symmetric),
         Self::OrderedDate(0, Order::Ambiguous),
         Self::OrderedDate(1, Order::DayFirst),
         Self::OrderedDate(1, Order::MonthFirst),
-        Self::OrderedDate(1, Order::Same),
+        Self::OrderedDate(1, Order::Symmetric),
         Self::OrderedDate(1, Order::Ambiguous),
     ];
 
@@ -96,9 +96,9 @@ impl Class {
         match text {
             _ if text.len() <= 15 && text.iter().all(u8::is_ascii_digit) => {
                 if text.len() <= 3 {
-                    Self::Small
+                    Self::ShortInteger
                 } else {
-                    Self::Unmarked
+                    Self::NoDecimalMark
                 }
             }
             [b'0'..=b'9', _, _, b'0'..=b'9', b'-', _, _, b'-', b'0'..=b'9', ..] => {
@@ -142,11 +142,11 @@ impl Class {
         let default = parse_amount(bytes);
         let has_mark = bytes.iter().any(|byte| matches!(byte, b'.' | b','));
         if !has_mark && bytes.is_ascii() {
-            return default.map(|_| Self::Unmarked);
+            return default.map(|_| Self::NoDecimalMark);
         }
         let text = std::str::from_utf8(bytes).ok()?;
         Some(match (default, parse_with_decimal_comma(text)) {
-            (Some(default), Some(comma)) if default == comma => Self::Unmarked,
+            (Some(default), Some(comma)) if default == comma => Self::NoDecimalMark,
             (Some(_), Some(_)) => Self::AmbiguousPoint,
             (Some(_), None) => Self::classify_by_decimals(bytes, Self::Point, Self::PointZero),
             (None, _) if parse_with_decimal_point(text).is_some() => Self::AmbiguousComma,
@@ -163,7 +163,7 @@ impl Class {
         let order = match readings {
             [Some(_), None] => Order::DayFirst,
             [None, _] => Order::MonthFirst,
-            [first, second] if first == second => Order::Same,
+            [first, second] if first == second => Order::Symmetric,
             _ => Order::Ambiguous,
         };
         Some(Self::OrderedDate(separator, order))
@@ -179,8 +179,8 @@ impl Class {
             Self::Point => 4,
             Self::PointZero => 5,
             Self::Typed => 6,
-            Self::Small => 7,
-            Self::Unmarked => 8,
+            Self::ShortInteger => 7,
+            Self::NoDecimalMark => 8,
             Self::StandardDate => 9,
             Self::True => 10,
             Self::False => 11,
@@ -227,7 +227,7 @@ impl Counts {
 
     /// Numbers of all classes.
     pub(super) fn numbers(&self) -> u64 {
-        let unmarked = self[Class::Typed] + self[Class::Small] + self[Class::Unmarked];
+        let unmarked = self[Class::Typed] + self[Class::ShortInteger] + self[Class::NoDecimalMark];
         unmarked + self.points() + self.commas() + self.ambiguous_numbers()
     }
 }
@@ -269,8 +269,8 @@ mod tests {
     fn cells_are_classified_by_their_readings() {
         assert!(Class::ALL.iter().enumerate().all(|(at, class)| class.index() == at));
         for (texts, class) in [
-            (&["7", "007"][..], Class::Small),
-            (&["1234", "-5", "1e5", "1 234", "$5"], Class::Unmarked),
+            (&["7", "007"][..], Class::ShortInteger),
+            (&["1234", "-5", "1e5", "1 234", "$5"], Class::NoDecimalMark),
             (&["12.5", "0.912", "1234.567", "1,234.5", "1,234,567", "$1.25"], Class::Point),
             (&["50.0", "-1.00"], Class::PointZero),
             (&["12,5", "0,912", "1.234,5", "1.234.567", "1,5 EUR"], Class::Comma),
@@ -280,7 +280,7 @@ mod tests {
             (&["2024-01-31", "31.1.2024", "31-Jan-2024"], Class::StandardDate),
             (&["31/1/2024 8:05"], Class::OrderedDate(0, Order::DayFirst)),
             (&["1-31-2024"], Class::OrderedDate(1, Order::MonthFirst)),
-            (&["01/01/2024"], Class::OrderedDate(0, Order::Same)),
+            (&["01/01/2024"], Class::OrderedDate(0, Order::Symmetric)),
             (&["3/4/2024", "３/４/２０２４"], Class::OrderedDate(0, Order::Ambiguous)),
             (&["unknown", "m"], Class::Word),
             (&[">2000", "V17", "1,2,3", "3/4/24", "31/31/2024"], Class::Other),

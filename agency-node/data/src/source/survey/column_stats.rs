@@ -33,7 +33,7 @@ impl ColumnStats {
     /// Records a text; `missing` are the texts that mean a missing value.
     pub(super) fn add(&mut self, text: &[u8], missing: &[String]) {
         let class = Class::from_text(text);
-        let is_plain_number = matches!(class, Class::Small | Class::Unmarked | Class::Point);
+        let is_plain_number = matches!(class, Class::ShortInteger | Class::NoDecimalMark | Class::Point);
         // Dashes and spreadsheet errors (#NV, #DIV/0!) are placeholders for missing values.
         let is_placeholder = || text.starts_with(b"#") || text.iter().all(u8::is_ascii_punctuation);
         let is_missing_value_code = || missing.iter().any(|code| code.as_bytes() == text);
@@ -70,7 +70,7 @@ impl ColumnStats {
             Inferred::Numbers(_) if fractions == 0 && !self.has_reals => Some(ColumnType::Whole),
             Inferred::Numbers(_) => Some(ColumnType::Numbers),
             Inferred::Dates(_) => Some(ColumnType::Dates),
-            Inferred::Text | Inferred::Truth => None,
+            Inferred::Text | Inferred::BooleanLetters => None,
         }
     }
 
@@ -97,13 +97,13 @@ impl ColumnStats {
                 counts.sum(|class| match class {
                     Class::OrderedDate(cell_separator_index, found) => {
                         cell_separator_index != separator_index
-                            || ![order, Order::Same, Order::Ambiguous].contains(&found)
+                            || ![order, Order::Symmetric, Order::Ambiguous].contains(&found)
                     }
                     _ => false,
                 }),
                 "a date in another order or with another separator than the others",
             ),
-            Inferred::Text | Inferred::Truth => return None,
+            Inferred::Text | Inferred::BooleanLetters => return None,
         };
         (cells > 0).then(|| format!("{cells} of {} cells have {description}", counts.total()))
     }
@@ -171,8 +171,8 @@ impl ColumnStats {
                 "dates with the day first and with the month first: use one order",
                 date(separator_index),
             ),
-            UnresolvedSetting::Truth => (
-                Setting::Truth,
+            UnresolvedSetting::BooleanLetters => (
+                Setting::BooleanLetters,
                 "t and f may be true and false, or codes",
                 "truth = true  # or false".to_owned(),
             ),

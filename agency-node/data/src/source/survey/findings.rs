@@ -82,7 +82,7 @@ pub enum Setting {
     /// The century of two-digit years. Until it is declared, the cells are read as texts, regardless of other rows.
     FirstYear,
     /// Whether `t` and `f` are booleans.
-    Truth,
+    BooleanLetters,
     /// Whether the cells are numbers, or codes that must be read as text.
     Type,
 }
@@ -138,7 +138,7 @@ impl Findings {
                         Inferred::Dates(order) => UnresolvedSetting::DateOrder(
                             order.map_or(0, |(separator_index, _)| separator_index),
                         ),
-                        Inferred::Truth => UnresolvedSetting::Truth,
+                        Inferred::BooleanLetters => UnresolvedSetting::BooleanLetters,
                         Inferred::Text => UnresolvedSetting::Type,
                     })
                 }

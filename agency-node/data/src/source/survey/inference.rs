@@ -29,7 +29,7 @@ pub(super) enum UnresolvedSetting {
     /// Many dates have the day first, and many the month.
     MixedDates(usize),
     /// Whether `t` and `f` are booleans.
-    Truth,
+    BooleanLetters,
     /// Whether the column holds numbers or codes.
     Type,
 }
@@ -44,7 +44,7 @@ pub(super) enum Inferred {
     /// Dates, with the separator's index in `DATE_ORDERS` and the order of day and month if a pattern has to be stored.
     Dates(Option<(usize, Order)>),
     /// `t` and `f` are 1 and 0.
-    Truth,
+    BooleanLetters,
 }
 
 /// Evidence about the decimal mark from all columns of a file.
@@ -206,7 +206,7 @@ fn propose(counts: &Counts, file: FileEvidence) -> Result<Inferred, UnresolvedSe
     if trues >= MIN_EVIDENCE
         && (rest == 0 || (falses >= MIN_EVIDENCE && has_consensus(trues + falses, rest)))
     {
-        return Ok(Inferred::Truth);
+        return Ok(Inferred::BooleanLetters);
     }
     if consists_of(counts.numbers(), counts) {
         return decimal_mark(counts, file).map(Inferred::Numbers);
@@ -251,10 +251,10 @@ fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, Unr
     let is_comma_file = file.semicolons && is_supported(file.commas, file.points);
     // If the mark separates thousands, the column also has numbers below 1,000 without a mark, and every larger number
     // has the mark. A column with three fixed decimals has no numbers without a mark.
-    let small = counts[Class::Small];
+    let small = counts[Class::ShortInteger];
     let has_thousands = |marked, contrary| {
         is_enough_evidence(small, marked)
-            && has_consensus(small, counts[Class::Unmarked] + contrary)
+            && has_consensus(small, counts[Class::NoDecimalMark] + contrary)
     };
     if has_consensus(ambiguous_points, ambiguous_commas + commas) {
         let has_points =
@@ -295,7 +295,7 @@ fn date_order(counts: &Counts, ordered: u64) -> Result<Option<(usize, Order)>, U
         }
     }
     match (day_first + month_first + ambiguous, day_first.min(month_first)) {
-        (0, _) => Ok((ordered > 0).then_some((separator_index, Order::Same))),
+        (0, _) => Ok((ordered > 0).then_some((separator_index, Order::Symmetric))),
         _ if is_rare(ordered, counts[Class::StandardDate]) => Ok(None),
         (_, fewer) if is_enough_evidence(fewer, day_first + month_first) => {
             Err(UnresolvedSetting::MixedDates(separator_index))
@@ -312,7 +312,7 @@ impl UnresolvedSetting {
                 Self::Decimal
             }
             Class::OrderedDate(separator_index, _) => Self::DateOrder(separator_index),
-            Class::True | Class::False => Self::Truth,
+            Class::True | Class::False => Self::BooleanLetters,
             _ => Self::Type,
         }
     }
@@ -329,7 +329,7 @@ impl Inferred {
                     DATE_ORDERS.get(separator_index)?.get(usize::from(order != Order::DayFirst))?;
                 format.date = Some((*pattern).to_owned());
             }
-            Self::Truth => format.truth = true,
+            Self::BooleanLetters => format.truth = true,
             _ => return None,
         }
         Some(format)
@@ -348,7 +348,7 @@ impl Inferred {
             }
             Self::Dates(Some((separator_index, order)))
                 if counts[Class::OrderedDate(separator_index, Order::Ambiguous)] == 0
-                    && (order == Order::Same
+                    && (order == Order::Symmetric
                         || !is_enough_evidence(
                             counts[Class::OrderedDate(separator_index, order)],
                             counts.total(),
@@ -387,9 +387,9 @@ impl Inferred {
             ) if cell_separator_index == separator_index => match order {
                 Order::Ambiguous if pattern == Order::DayFirst => Some('D'),
                 Order::Ambiguous => Some('M'),
-                _ => (order == pattern || order == Order::Same).then_some('d'),
+                _ => (order == pattern || order == Order::Symmetric).then_some('d'),
             },
-            (Self::Truth, Class::True | Class::False) => Some('t'),
+            (Self::BooleanLetters, Class::True | Class::False) => Some('t'),
             _ => None,
         }
     }

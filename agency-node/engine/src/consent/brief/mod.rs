@@ -231,7 +231,7 @@ impl JobBrief {
             agency: entry.agency.clone(),
             fingerprint: fingerprint_of(entry),
             pin: match pin_status(inputs.consent, inputs.agency, entry) {
-                PinStatus::Own => "own".into(),
+                PinStatus::ThisAgency => "own".into(),
                 PinStatus::Pinned => "pinned".into(),
                 PinStatus::Unknown => "unknown".into(),
                 PinStatus::Mismatch { pinned } => pinned,

@@ -4,7 +4,7 @@
 //! Everything else is derived from the study, the dataset's terms of use and the budget.
 
 use serde::Serialize;
-use tributary_job::catalogue::{Fit, Study, Terms, UnpublishedColumns, UseTerm, fit};
+use tributary_job::catalogue::{TermsMatch, Study, Terms, UnpublishedColumns, UseTerm, fit};
 
 use crate::budget_ledger::{BudgetLedger, project_key};
 use crate::consent::columns::CardLookup;
@@ -129,9 +129,9 @@ fn fit_by_code(terms: &Terms, study: &Study) -> Vec<TermFit> {
     };
     let evaluate_code = |(index, UseTerm { code, words, .. }): (usize, UseTerm)| {
         let fit = match fit(&single_code_terms(index, &code), study) {
-            Fit::Fits => "fits",
-            Fit::NeedsReview(_) => "person",
-            Fit::Excluded(_) => "excluded",
+            TermsMatch::Permitted => "fits",
+            TermsMatch::NeedsReview(_) => "person",
+            TermsMatch::Excluded(_) => "excluded",
         };
         TermFit { code, words, fit }
     };

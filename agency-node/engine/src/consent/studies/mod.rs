@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use time::{Duration, OffsetDateTime};
-use tributary_job::catalogue::{DatasetCard, Fit, Study, Terms, fit};
+use tributary_job::catalogue::{DatasetCard, TermsMatch, Study, Terms, fit};
 
 use super::approval_set::{ApprovalSet, ApprovalSummary};
 use super::columns::{CardLookup, ColumnCheck};
@@ -144,8 +144,8 @@ pub fn study_status(
         return StudyStatus::Expired(format!("its last day was {}", study.until));
     };
     // Terms of use apply to the work within a project, not to its charter.
-    let fit = if study.charter { Fit::Fits } else { fit_to_terms(case.terms, study) };
-    if let Fit::Excluded(codes) = &fit {
+    let fit = if study.charter { TermsMatch::Permitted } else { fit_to_terms(case.terms, study) };
+    if let TermsMatch::Excluded(codes) = &fit {
         let codes = codes.join("; ");
         return StudyStatus::Excluded(format!(
             "the terms of {} exclude it: {codes}",
@@ -174,10 +174,10 @@ pub fn study_status(
             }
         }
         // If the policy requires no approval of jobs, a study that complies with the terms of use needs none either.
-        Err(_) if needs_no_approval && fit == Fit::Fits && !was_refused => {
+        Err(_) if needs_no_approval && fit == TermsMatch::Permitted && !was_refused => {
             StudyStatus::Approved { grounds: ApprovalBasis::Policy, until: end }
         }
-        Err(ApprovalLapse::Void(reason)) => {
+        Err(ApprovalLapse::Invalid(reason)) => {
             StudyStatus::Pending(consent.with_refusal(case.hash, reason))
         }
         Err(ApprovalLapse::Unreadable { why: reason, expires }) => {
@@ -288,17 +288,17 @@ pub(super) fn check_access(
     // Only explicit approvals can override a refusal of the study.
     let is_refused = by_steward.is_err() && consent.refusal(hash).is_some();
     let by_policy = !is_refused
-        && fit_to_terms(&terms, study) == Fit::Fits
+        && fit_to_terms(&terms, study) == TermsMatch::Permitted
         && columns.describe_outside_study(study).is_none();
     Ok(JobAccess { by_policy, by_steward: Some(by_steward) })
 }
 
 /// Evaluates a study against the terms of use. Unreadable terms require a steward's review.
-fn fit_to_terms(terms: &CardTerms, study: &Study) -> Fit {
+fn fit_to_terms(terms: &CardTerms, study: &Study) -> TermsMatch {
     match terms {
         Ok(Some(terms)) => fit(terms, study),
-        Ok(None) => Fit::Fits,
-        Err(problem) => Fit::NeedsReview(vec![problem.to_string()]),
+        Ok(None) => TermsMatch::Permitted,
+        Err(problem) => TermsMatch::NeedsReview(vec![problem.to_string()]),
     }
 }
 

@@ -11,7 +11,7 @@ use crate::policy::Refusal;
 
 /// The conditions that block a job in progress.
 #[derive(Debug, Default)]
-pub(crate) struct Obstacles {
+pub(crate) struct BlockingConditions {
     /// The reason why the job is paused.
     pub(crate) paused: Option<Deferral>,
     /// The job's violation of the current policy, if any.
@@ -20,7 +20,7 @@ pub(crate) struct Obstacles {
     pub(crate) unreadable: Option<UnreadableVersion>,
 }
 
-impl Obstacles {
+impl BlockingConditions {
     /// Returns whether the job is already paused for this reason.
     pub(crate) fn is_paused_for(&self, deferral: &Deferral) -> bool {
         self.paused.as_ref().is_some_and(|paused| deferral.is_equivalent_to(paused))

@@ -28,7 +28,7 @@ use self::transfer::Transfer;
 use super::input::JobInput;
 use super::{DatasetSource, EngineSetup, Output, Secret, StoredJob, TrainerHandle, report};
 use crate::budget_ledger::{JobCost, ProtectedUnit};
-use crate::engine::admission::deferral::{Deferral, Obstacles};
+use crate::engine::admission::deferral::{Deferral, BlockingConditions};
 use crate::engine::error::{RestoreError, TransferError};
 use crate::policy::Refusal;
 
@@ -59,7 +59,7 @@ pub struct ActiveJob {
     /// The planned epsilon. `None` in privacy mode `none`, which adds no noise.
     pub(super) epsilon: Option<f64>,
     pub(super) checkpoints: CheckpointHistory,
-    pub(super) obstacles: Obstacles,
+    pub(super) obstacles: BlockingConditions,
     /// The job's rank in the order in which nodes reserve privacy budget, from its latest offer.
     pub(super) rank: Option<u64>,
 }
@@ -107,7 +107,7 @@ impl ActiveJob {
             source: None,
             epsilon,
             checkpoints: CheckpointHistory::default(),
-            obstacles: Obstacles::default(),
+            obstacles: BlockingConditions::default(),
             rank: None,
         })
     }

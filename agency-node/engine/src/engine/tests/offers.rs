@@ -159,7 +159,7 @@ fn file_replaced_during_reading_is_not_a_schema_mismatch() {
 
 /// The evidence of a job that is marked as a simulation could be forged, because it needs no agency's signature.
 #[test]
-fn a_job_that_calls_itself_a_simulation_is_refused() {
+fn job_marked_as_simulated_is_refused() {
     let mut federation = Federation::new(JOB);
     federation.change(|manifest| manifest.nonce = simulated_nonce(&[7; 32]));
     let JobDecision::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_fails_is_made_again_with_growing_pauses_and_then_given_up() {
+    fn failed_call_is_retried_with_backoff_and_then_abandoned() {
         let (mut retries, mut now) = (RetrySchedule::default(), Instant::now());
         let all_pending = || vec![pending("a"), pending("b")];
         assert_eq!(retries.next_action(all_pending(), now), HookAction::Call(pending("a")));

@@ -6,7 +6,7 @@ use tributary_wire::session::{JobReply, StudyReply};
 
 use super::*;
 use crate::fixtures::{Federation, JOB};
-use crate::state::storage::Durable as _;
+use crate::state::storage::DurableStore as _;
 
 fn job(name: &str) -> PendingRequest {
     let (kind, title) = ("job", name.to_owned());

@@ -98,7 +98,7 @@ impl AddArgs {
         let budget = match self.shares_budget_with {
             Some(other) => BudgetSource::SharedWith(other),
             None => {
-                BudgetSource::Own(budget_limit(self.epsilon_limit, self.delta)?.for_unit(self.unit))
+                BudgetSource::NewAccount(budget_limit(self.epsilon_limit, self.delta)?.for_unit(self.unit))
             }
         };
         let dir = self.dir.open()?;
@@ -112,7 +112,7 @@ impl AddArgs {
             BudgetSource::SharedWith(other) => {
                 format_detection::protected_unit(&dir, other).await?
             }
-            BudgetSource::Own(limit) => limit.unit,
+            BudgetSource::NewAccount(limit) => limit.unit,
         };
         let detected_rows = format_detection::detect_format(unit, &path, &mut source)
             .with_context(failure_context)?;
@@ -152,7 +152,7 @@ impl AddArgs {
 #[derive(Debug, Clone)]
 pub(super) enum BudgetSource {
     /// A new account.
-    Own(BudgetLimit),
+    NewAccount(BudgetLimit),
     /// The account of another dataset.
     SharedWith(String),
 }
@@ -229,7 +229,7 @@ pub(super) async fn register_dataset(
     // recovered from an export that is newer than the database's list of datasets.
     let entry = match budget {
         _ if has_same_budget(&ledger, name, budget) => None,
-        BudgetSource::Own(limit) => Some(ledger.register(name, *limit, &at, &identity)?),
+        BudgetSource::NewAccount(limit) => Some(ledger.register(name, *limit, &at, &identity)?),
         BudgetSource::SharedWith(other) => Some(ledger.share(name, other, &at, &identity)?),
     };
     storage.add_dataset(&row, entry.as_ref()).await?;
@@ -262,7 +262,7 @@ fn has_same_budget(ledger: &BudgetLedger, name: &str, budget: &BudgetSource) -> 
     match budget {
         // Ignore the Renyi order. An account keeps its order when its limit is lowered, so the order may differ from
         // that of a new account with the same epsilon and delta.
-        BudgetSource::Own(limit) => {
+        BudgetSource::NewAccount(limit) => {
             let guarantee = |l: &BudgetLimit| (l.epsilon, l.delta, l.unit);
             ledger.accounts().get(name).is_some_and(|d| guarantee(&d.limit) == guarantee(limit))
         }
@@ -276,7 +276,7 @@ fn has_same_budget(ledger: &BudgetLedger, name: &str, budget: &BudgetSource) -> 
 /// Returns whether a dataset that is registered with `budget` would share the account of `other`.
 fn would_share(ledger: &BudgetLedger, budget: &BudgetSource, other: &str) -> bool {
     match budget {
-        BudgetSource::Own(_) => false,
+        BudgetSource::NewAccount(_) => false,
         BudgetSource::SharedWith(with) => {
             let account = ledger.account_name(with);
             account.is_some() && account == ledger.account_name(other)
@@ -383,7 +383,7 @@ mod tests {
         let (root, dir) = crate::fixtures::enrolled_data_dir();
         let table = root.path().join("t.csv");
         std::fs::write(&table, "x,y\n1,0\n").unwrap();
-        let limit = |epsilon| BudgetSource::Own(budget_limit(epsilon, 1e-6).unwrap());
+        let limit = |epsilon| BudgetSource::NewAccount(budget_limit(epsilon, 1e-6).unwrap());
         register_dataset(&dir, "a", &table, &Source::default(), 10, &limit(2.0)).await.unwrap();
         register_dataset(&dir, "a", &table, &Source::default(), 10, &limit(2.0)).await.unwrap();
         let second_name_error =
@@ -397,7 +397,7 @@ mod tests {
         );
         let person_level_limit = budget_limit(2.0, 1e-6).unwrap().for_unit(ProtectedUnit::Person);
         for (count, terms) in
-            [(11, limit(2.0)), (10, limit(3.0)), (10, BudgetSource::Own(person_level_limit))]
+            [(11, limit(2.0)), (10, limit(3.0)), (10, BudgetSource::NewAccount(person_level_limit))]
         {
             assert!(
                 register_dataset(&dir, "a", &table, &Source::default(), count, &terms)
@@ -414,12 +414,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_copy_gets_no_budget_of_its_own_but_may_share_one() {
+    async fn copied_dataset_must_share_the_original_budget() {
         let (root, dir) = crate::fixtures::enrolled_data_dir();
         let (table, copy) = (root.path().join("t.csv"), root.path().join("copy.csv"));
         std::fs::write(&table, "x,y\n1,0\n").unwrap();
         std::fs::copy(&table, &copy).unwrap();
-        let own_budget = BudgetSource::Own(budget_limit(2.0, 1e-6).unwrap());
+        let own_budget = BudgetSource::NewAccount(budget_limit(2.0, 1e-6).unwrap());
         register_dataset(&dir, "a", &table, &Source::default(), 10, &own_budget).await.unwrap();
         let refused = register_dataset(&dir, "b", &copy, &Source::default(), 10, &own_budget)
             .await

@@ -343,7 +343,7 @@ mod tests {
             let row = dir.storage().await.unwrap().datasets().await.unwrap().remove(0);
             let records = row.records().unwrap();
             let range = records.column_contents(&["x".to_owned()]).unwrap()[0].range;
-            (range, format_changes::warnings("d", &records, Extent::Quick).concat())
+            (range, format_changes::warnings("d", &records, Extent::FirstRows).concat())
         };
         std::fs::write(&table, "wert;y\n1,5;0\n2,5;0\n1.234;0\n").unwrap();
         let (range, warning) = range_and_warning().await;

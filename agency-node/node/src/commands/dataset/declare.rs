@@ -103,7 +103,7 @@ mod tests {
     use crate::commands::support::context::CommandContext;
     use crate::engine::StateChange;
     use crate::fixtures::steward::node_with_pending_job;
-    use crate::state::storage::Durable as _;
+    use crate::state::storage::DurableStore as _;
 
     async fn declared(dir: &DataDir) -> u64 {
         dir.storage().await.unwrap().datasets().await.unwrap().remove(0).declared_records
@@ -152,7 +152,7 @@ mod tests {
         let (root, dir) = crate::fixtures::enrolled_data_dir();
         let table = root.path().join("t.csv");
         std::fs::write(&table, "x,y\n1,0\n").unwrap();
-        let budget = add::BudgetSource::Own(add::budget_limit(2.0, 1e-6).unwrap());
+        let budget = add::BudgetSource::NewAccount(add::budget_limit(2.0, 1e-6).unwrap());
         add::register_dataset(&dir, "d", &table, &Default::default(), 100, &budget).await.unwrap();
         let storage = dir.storage().await.unwrap();
         let row = storage.datasets().await.unwrap().remove(0);

@@ -54,7 +54,7 @@ mod tests {
     async fn register(dir: &DataDir, root: &Path, name: &str, epsilon: f64) {
         let table = root.join(name);
         std::fs::write(&table, format!("x,y\n1,{name}\n")).unwrap();
-        let budget = BudgetSource::Own(budget_limit(epsilon, 1e-6).unwrap());
+        let budget = BudgetSource::NewAccount(budget_limit(epsilon, 1e-6).unwrap());
         register_dataset(dir, name, &table, &Source::default(), 10, &budget).await.unwrap();
     }
 

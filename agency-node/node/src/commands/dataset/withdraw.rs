@@ -108,7 +108,7 @@ mod tests {
         let register = async |name: &str, budget: BudgetSource| {
             register_dataset(&dir, name, &table, &Source::default(), 10, &budget).await
         };
-        let own_budget = || BudgetSource::Own(budget_limit(2.0, 1e-6).unwrap());
+        let own_budget = || BudgetSource::NewAccount(budget_limit(2.0, 1e-6).unwrap());
         register("d", own_budget()).await.unwrap();
         let storage = dir.storage().await.unwrap();
         let before = storage.ledger_entries().await.unwrap();

@@ -5,7 +5,7 @@ use super::*;
 use crate::engine::StateChange;
 use crate::fixtures::groups::{Table, federation, job, states};
 use crate::fixtures::{Federation, JOB, enrolled_data_dir};
-use crate::state::storage::{DatasetRow, Durable as _, Storage};
+use crate::state::storage::{DatasetRow, DurableStore as _, Storage};
 
 /// Stores a job with its latest certified state and returns its hash.
 async fn store_job(storage: &Storage, job: &Job, state: &ModelState) -> String {

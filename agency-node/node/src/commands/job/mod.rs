@@ -11,7 +11,7 @@ use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::engine::{StateChange, StoredJob};
 use crate::session::timestamp;
-use crate::state::storage::Durable as _;
+use crate::state::storage::DurableStore as _;
 
 /// Minimum length of a hash prefix that identifies a job.
 const MIN_HASH_PREFIX: usize = 8;

@@ -213,7 +213,7 @@ mod tests {
     use crate::fixtures::certified::{self, certify, federation_with_keys, open};
     use crate::fixtures::groups::{Table, federation, job, states};
     use crate::fixtures::{Federation, JOB, enrolled_data_dir, stored_jobs};
-    use crate::state::storage::Durable as _;
+    use crate::state::storage::DurableStore as _;
 
     #[test]
     fn export_warns_unless_the_fairness_gate_passed() {

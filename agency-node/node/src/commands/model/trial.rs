@@ -12,7 +12,7 @@ use tributary_job::spec::DataSpec;
 use tributary_job::{Job, JobSpec};
 use tributary_render::{Section, format_sections};
 use tributary_training::compute::{Device, Precision, has_cuda};
-use tributary_training::remote::{Process, Usage};
+use tributary_training::remote::{ProcessPool, Usage};
 use tributary_training::{Batch, Rows, Trainer, trainers};
 
 use crate::commands::DataDirArg;
@@ -168,7 +168,7 @@ fn measure(
             trainer.trainers_mut().map(|part| part.usage()).collect::<Result<_, _>>()?;
         return Ok(measurement);
     }
-    let process = Arc::new(Process::new(trainers.program.clone()));
+    let process = Arc::new(ProcessPool::new(trainers.program.clone()));
     let created =
         trainers::make_trainer(trainers.kind, (model, data), &trainers.compute(), &assets, || {
             process.clone()

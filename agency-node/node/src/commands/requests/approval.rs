@@ -68,13 +68,13 @@ impl Submission {
 /// The effect of an approval on its request, with an explanation for the steward.
 pub(super) enum Effect {
     /// The approval authorises the request.
-    Decisive,
+    Authorises,
     /// The request would run without the approval.
     Unnecessary(String),
     /// The approval is valid, but more are needed.
     NeedsMoreApprovals(String),
     /// The approval would be invalid.
-    Void(String),
+    Invalid(String),
 }
 
 /// Drafts the approval that a steward signs for a request. The approval expires no later than `end`, which is the end
@@ -144,10 +144,10 @@ pub(super) async fn store(
     let decision = Decision::Approved { approval: signed.clone() };
     let (note, needs_more_approvals) = match judge(&signed, &context.consent_with(hash, &decision))?
     {
-        Effect::Decisive => (None, false),
+        Effect::Authorises => (None, false),
         Effect::Unnecessary(note) => (Some(note), false),
         Effect::NeedsMoreApprovals(why) => (Some(why), true),
-        Effect::Void(why) => bail!("this approval would not be valid: {why}"),
+        Effect::Invalid(why) => bail!("this approval would not be valid: {why}"),
     };
     let Approval { job, dataset, dataset_version, own_networks, steward, expires, .. } = approval;
     let proof = passkey.map(|passkey| Box::new(PasskeyProof { approval: signed, passkey }));

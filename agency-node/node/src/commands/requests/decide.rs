@@ -162,7 +162,7 @@ async fn submit_for_job(
             .with_case(requested_job, |case| case.check_approval(policy, prior_consent, signed));
         let validity = validity.map_err(|error| error.to_string());
         Ok(match context.verdict(requested_job, consent) {
-            Verdict::Granted(ApprovalBasis::Steward { .. }) => Effect::Decisive,
+            Verdict::Granted(ApprovalBasis::Steward { .. }) => Effect::Authorises,
             Verdict::Granted(grounds) => {
                 Effect::Unnecessary(format!("the job runs without this approval: {grounds}"))
             }
@@ -173,7 +173,7 @@ async fn submit_for_job(
             | Verdict::Excluded(why)
             | Verdict::NotCovered(why)
             | Verdict::OutsideProject(why)
-            | Verdict::HiddenColumn(why) => Effect::Void(validity.err().unwrap_or(why)),
+            | Verdict::HiddenColumn(why) => Effect::Invalid(validity.err().unwrap_or(why)),
         })
     });
     Ok(ApprovalReceipt { summary: receipt_text, note: note.await? })

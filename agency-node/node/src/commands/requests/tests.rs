@@ -13,7 +13,7 @@ use crate::fixtures::steward::{
 };
 use crate::fixtures::{groups, queries, withdrawn};
 use crate::state::audit::Event;
-use crate::state::storage::{Change, Durable as _};
+use crate::state::storage::{Change, DurableStore as _};
 
 pub(super) async fn context(dir: &DataDir) -> CommandContext {
     CommandContext::from_dir(dir.clone()).await.unwrap()

@@ -150,7 +150,7 @@ impl DatasetState {
                     None => header::unreadable(&row).or_else(|| {
                         let card = cards.get(&row.name).map(String::as_str);
                         header::column_problem(&row, card).or_else(|| {
-                            let changes = row.records().ok()?.format_changes(Extent::Quick);
+                            let changes = row.records().ok()?.format_changes(Extent::FirstRows);
                             format_changes::warning(&row.name, &changes.changed)
                         })
                     }),
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
     use crate::engine::StateChange;
     use crate::fixtures::steward::node_with_pending_job;
-    use crate::state::storage::Durable as _;
+    use crate::state::storage::DurableStore as _;
 
     #[tokio::test]
     async fn checkpoint_conflict_is_shown_while_the_job_runs() {

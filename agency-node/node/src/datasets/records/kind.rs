@@ -53,7 +53,7 @@ impl From<Kind> for Source {
         match kind {
             Kind::File => Self::File,
             Kind::Format(format) => Self::Format(format),
-            Kind::Postgres => Self::Origin(Arc::new(postgres::Database)),
+            Kind::Postgres => Self::External(Arc::new(postgres::Database)),
         }
     }
 }

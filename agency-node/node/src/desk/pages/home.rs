@@ -91,7 +91,7 @@ fn attention_section(
     };
     let line = |tone, badge_text, text: &String| html! { (badge(tone, badge_text)) " " span.text { (text) } };
     let all: Vec<Markup> = request(true, "to decide")
-        .chain(problems.iter().map(|text| line(Tone::Bad, "problem", text)))
+        .chain(problems.iter().map(|text| line(Tone::Failure, "problem", text)))
         .chain(request(false, "waiting"))
         .chain(waits.iter().map(|text| line(Tone::Plain, "waiting", text)))
         .collect();

@@ -8,7 +8,7 @@ pub mod cards;
 pub mod confirm;
 pub mod datasets;
 pub mod decision;
-pub mod enter;
+pub mod link_sign_in;
 pub mod home;
 pub mod request;
 pub mod requests;

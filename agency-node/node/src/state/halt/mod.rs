@@ -60,7 +60,7 @@ impl Halt {
 
     /// Returns the resolved halt. `absorbed` is the other ledger, if it was absorbed. Returns `None` if the aggregator
     /// reported a ledger that is not a prefix of `absorbed`.
-    fn resolved(&self, marks: &Marks, absorbed: Option<&[Entry]>) -> Option<Self> {
+    fn resolved(&self, marks: &HeadHasher, absorbed: Option<&[Entry]>) -> Option<Self> {
         let (mut entries, mark) = (self.entries, self.mark);
         if let Some(absorbed) = absorbed {
             match mark {
@@ -91,17 +91,17 @@ impl Halt {
 
 /// Computes marks, which are salted hashes of ledger heads.
 #[derive(Clone)]
-pub struct Marks {
+pub struct HeadHasher {
     salt: Vec<u8>,
 }
 
-impl fmt::Debug for Marks {
+impl fmt::Debug for HeadHasher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Marks(<redacted>)")
     }
 }
 
-impl Marks {
+impl HeadHasher {
     /// Loads this node's salt, which copies of its state share.
     pub async fn load(storage: &Storage) -> Result<Self, StorageError> {
         Ok(Self { salt: storage.salt().await? })
@@ -117,7 +117,7 @@ impl Marks {
 /// The ledger head that was reported to the aggregator in this session.
 #[derive(Debug, Default)]
 pub struct ReportedHead {
-    marks: Option<Marks>,
+    marks: Option<HeadHasher>,
     /// Whether the head may be reported. An unchecked report could overwrite the aggregator's record of a longer
     /// ledger.
     is_checked: bool,
@@ -126,7 +126,7 @@ pub struct ReportedHead {
 
 impl ReportedHead {
     /// Creates a state with nothing reported.
-    pub fn new(marks: Marks) -> Self {
+    pub fn new(marks: HeadHasher) -> Self {
         Self { marks: Some(marks), ..Self::default() }
     }
 
@@ -158,7 +158,7 @@ impl ReportedHead {
 /// Fails on database errors.
 pub async fn check(
     storage: &Storage,
-    marks: &Marks,
+    marks: &HeadHasher,
     aggregator_mark: Option<LedgerMark>,
     own_length: u64,
 ) -> Result<Option<String>, StorageError> {
@@ -216,7 +216,7 @@ pub async fn resolve_up_to(
             return Ok(true);
         }
     }
-    let resolved_halt = halt.unwrap_or_default().resolved(&Marks::load(storage).await?, absorbed);
+    let resolved_halt = halt.unwrap_or_default().resolved(&HeadHasher::load(storage).await?, absorbed);
     let resolved_halt =
         resolved_halt.map(|halt| Halt { entries: halt.entries.or(own_length), ..halt });
     if resolved_halt.is_some() {

@@ -16,7 +16,7 @@ fn forked_ledger(entries: u64, fork: u64, copy: &str) -> Vec<Entry> {
 struct Fixture {
     _root: tempfile::TempDir,
     storage: Storage,
-    marks: Marks,
+    marks: HeadHasher,
     local_length: u64,
 }
 
@@ -25,7 +25,7 @@ impl Fixture {
         let (root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         storage.append_all(&forked_ledger(local_length, local_length, "")).await.unwrap();
-        let marks = Marks::load(&storage).await.unwrap();
+        let marks = HeadHasher::load(&storage).await.unwrap();
         Self { _root: root, storage, marks, local_length }
     }
 
@@ -124,7 +124,7 @@ async fn replaced_node_resumes_only_after_absorbing_all_spending() {
 #[test]
 fn head_is_reported_only_after_the_check_and_a_first_release() {
     let (identity, at) = (tributary_secagg::Identity::generate().unwrap(), "2026-01-01T00:00:00Z");
-    let mut reported_head = ReportedHead::new(Marks { salt: vec![1] });
+    let mut reported_head = ReportedHead::new(HeadHasher { salt: vec![1] });
     let mut ledger = BudgetLedger::replay(&[]).unwrap();
     let limit = crate::budget_ledger::BudgetLimit::new(4.0, 1e-6).unwrap();
     ledger.register("d", limit, at, &identity).unwrap();

@@ -10,7 +10,7 @@ use tributary_job::Operation;
 use tributary_ledger::Entry;
 use tributary_secagg::Identity;
 
-use super::{Durable, Storage};
+use super::{DurableStore, Storage};
 use crate::budget_ledger::{BudgetLedger, BudgetLimit, ChargeEntry};
 use crate::engine::StateChange;
 use crate::fixtures::{charge, cost, wire};

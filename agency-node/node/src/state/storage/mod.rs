@@ -47,7 +47,7 @@ pub use models::ModelRow;
 pub use people::PasskeyRow;
 pub use studies::StudyRow;
 pub use withdrawn::WithdrawnRow;
-pub use write::{Durable, Write};
+pub use write::{DurableStore, Write};
 
 /// Names of the values that are stored in chunks: the certified state, the initial state and the client state.
 const STATE: &str = "state";

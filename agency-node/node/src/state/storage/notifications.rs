@@ -107,7 +107,7 @@ mod tests {
     use super::*;
     use crate::consent::Decision;
     use crate::engine::StateChange;
-    use crate::state::storage::{Change, Durable as _, consent};
+    use crate::state::storage::{Change, DurableStore as _, consent};
 
     #[tokio::test]
     async fn a_steward_is_asked_once_for_each_request() {

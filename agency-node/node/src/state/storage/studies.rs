@@ -105,7 +105,7 @@ mod tests {
     use crate::consent::Decision;
     use crate::engine::StateChange;
     use crate::fixtures::studies::{canonical, study};
-    use crate::state::storage::{Change, Durable as _, consent};
+    use crate::state::storage::{Change, DurableStore as _, consent};
 
     async fn offer(storage: &Storage, study: &str, until: &str, at: &str) {
         let (study, text) = (study.to_owned(), "{}".to_owned());

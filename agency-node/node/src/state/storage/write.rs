@@ -57,7 +57,7 @@ impl Write<'_> {
 }
 
 /// A store that makes writes durable.
-pub trait Durable: Sync {
+pub trait DurableStore: Sync {
     /// Persists all writes atomically and in order. Once this returns `Ok`, they survive a crash.
     ///
     /// # Errors
@@ -67,7 +67,7 @@ pub trait Durable: Sync {
     /// Persists one state change.
     ///
     /// # Errors
-    /// As [`Durable::write`].
+    /// As [`DurableStore::write`].
     fn persist(
         &self,
         change: &StateChange,
@@ -78,7 +78,7 @@ pub trait Durable: Sync {
     /// Persists one audit event.
     ///
     /// # Errors
-    /// As [`Durable::write`].
+    /// As [`DurableStore::write`].
     fn append_audit(
         &self,
         at: &str,
@@ -98,7 +98,7 @@ impl Storage {
     }
 }
 
-impl Durable for Storage {
+impl DurableStore for Storage {
     async fn write(&self, writes: &[Write<'_>]) -> Result<(), StorageError> {
         let mut appender = if writes.iter().any(Write::is_audit) {
             Some(audit::Appender::lock(self).await?)
@@ -123,7 +123,7 @@ impl Durable for Storage {
         let flush = |belongs_to_log: fn(&Write<'_>) -> bool| {
             let must_flush =
                 writes.iter().any(|write| belongs_to_log(write) && !write.is_deferrable());
-            if must_flush { Flush::Now } else { Flush::Later }
+            if must_flush { Flush::Now } else { Flush::Deferred }
         };
         let newest = writes.iter().rev().find_map(Write::ledger_entry);
         self.advance_head(newest, flush(|write| write.ledger_entry().is_some()))?;

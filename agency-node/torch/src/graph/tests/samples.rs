@@ -122,7 +122,7 @@ fn outputs_and_gradients_match_pytorch() {
 
 /// For every step, a record's result must be bit-identical whatever the other records are.
 #[test]
-fn no_step_lets_rows_see_each_other() {
+fn every_step_keeps_rows_independent() {
     for sample in samples() {
         let trainer = sample.trainer();
         let rows = trainer.family.probe_inputs().unwrap();

@@ -89,7 +89,7 @@ async fn next_backup(dir: &DataDir, folder: &Path, number: i64) -> CreatedBackup
 }
 
 #[tokio::test]
-async fn a_chain_is_restored_from_its_newest_file_and_a_broken_one_is_not_continued() {
+async fn backup_chain_restores_from_its_newest_file_and_a_broken_chain_is_not_extended() {
     let root = tempfile::tempdir().unwrap();
     let path_of = |name: &str| root.path().join(name);
     let dir = populated_data_dir(&path_of("a")).await;

@@ -22,7 +22,7 @@ use tributary_value::calendar::{format_utc, format_utc_date};
 use tributary_wire::control::LineageSubject;
 use tributary_wire::limits::MAX_MESSAGE_BYTES;
 
-use self::participation::{Attendance, ReadMode};
+use self::participation::{RoundParticipation, ReadMode};
 use crate::error::OperationError;
 use crate::jobs::archived::ArchiveSummary;
 use crate::jobs::{StoredJob, job_names};
@@ -173,7 +173,7 @@ async fn extend_lineage(
             archived.iter().map(|(agency, rounds)| (agency.as_str(), rounds.as_slice()));
         (summary.rounds, rounds_by_agency.collect())
     } else {
-        attendance = Attendance::load(store, &job.id, read_mode).await?;
+        attendance = RoundParticipation::load(store, &job.id, read_mode).await?;
         attendance.rounds_before(
             rounds::contributing_rounds(store, &job.id, &planned, attendance.last_round()).await?,
         )
@@ -206,7 +206,7 @@ pub(super) async fn attendance_to_archive(
     store: &Store,
     job: &Job,
 ) -> Result<(u32, BTreeMap<String, Vec<u32>>), OperationError> {
-    let attendance = Attendance::load(store, &job.id, ReadMode::Whole).await?;
+    let attendance = RoundParticipation::load(store, &job.id, ReadMode::Whole).await?;
     let contributing = rounds::max_contributing_rounds(
         store,
         &job.id,

@@ -17,7 +17,7 @@ const MAX_CACHED_JOBS: usize = 32;
 const BATCH_LINES: u64 = if cfg!(test) { 2 } else { 256 };
 
 /// The cache by job identifier, most recently used first.
-static CACHE: Mutex<VecDeque<(String, Arc<Attendance>)>> = Mutex::new(VecDeque::new());
+static CACHE: Mutex<VecDeque<(String, Arc<RoundParticipation>)>> = Mutex::new(VecDeque::new());
 
 /// The part of a job log to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub enum ReadMode {
 
 /// The participation in a job's rounds, as far as its log has been read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Attendance {
+pub struct RoundParticipation {
     /// Numbers of the certified rounds, in order.
     rounds: Vec<u32>,
     /// For each agency, the rounds whose sums include it.
@@ -41,7 +41,7 @@ pub struct Attendance {
     last_line: String,
 }
 
-impl Attendance {
+impl RoundParticipation {
     /// Loads a job's current participation.
     ///
     /// # Errors
@@ -102,7 +102,7 @@ impl Attendance {
     }
 }
 
-fn cached(id: &str) -> Option<Arc<Attendance>> {
+fn cached(id: &str) -> Option<Arc<RoundParticipation>> {
     let cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     cache.iter().find(|(other, _)| other == id).map(|(_, attendance)| attendance.clone())
 }
@@ -117,7 +117,7 @@ mod tests {
     const ID: &str = "attended";
 
     /// Loads the participation from a new store with this job log.
-    async fn read(lines: &[String], mode: ReadMode) -> Result<Arc<Attendance>, StoreError> {
+    async fn read(lines: &[String], mode: ReadMode) -> Result<Arc<RoundParticipation>, StoreError> {
         let (_dir, store) = store().await;
         store.submit(ID, "toy", "", "local", 1, None).await.unwrap();
         let numbered_lines = (0..).zip(lines.iter().cloned()).collect();
@@ -125,7 +125,7 @@ mod tests {
             .commit(ID, &Commit { log_entries: numbered_lines, ..Commit::default() })
             .await
             .unwrap();
-        Attendance::load(&store, ID, mode).await
+        RoundParticipation::load(&store, ID, mode).await
     }
 
     #[tokio::test]

@@ -39,7 +39,7 @@ pub(super) enum Attempt {
 }
 
 /// The settings of a draft that limits can change.
-pub(super) struct Fitting<'a> {
+pub(super) struct AdjustableSettings<'a> {
     request: &'a DraftRequest,
     scope: &'a Scope<'a>,
     limits: Vec<Limits>,
@@ -54,7 +54,7 @@ pub(super) struct Fitting<'a> {
     thresholds: Option<SecureAggregationSpec>,
 }
 
-impl<'a> Fitting<'a> {
+impl<'a> AdjustableSettings<'a> {
     /// Derives the initial settings from those limits that can be applied without computing the job's plan.
     pub(super) fn new(
         request: &'a DraftRequest,

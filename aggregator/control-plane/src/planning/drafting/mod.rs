@@ -18,7 +18,7 @@ use tributary_job::spec::BoundsFrom;
 use tributary_process::shell::quoted;
 use tributary_settings::nearest::nearest;
 
-use self::fitting::{Attempt, Fitting};
+use self::fitting::{Attempt, AdjustableSettings};
 use self::merged_column::{
     MergedColumn, alternative_target_kind, derive_feature, derive_target, merge_columns,
 };
@@ -230,7 +230,7 @@ fn attempt(
     let origin =
         format!("Written by `aggregator job new` from the cards of {} agencies.", cards.len());
     let agencies: Vec<String> = cards.iter().map(|(agency, ..)| (*agency).to_owned()).collect();
-    let fitting = Fitting::new(request, scope, &agencies, default_delta(records));
+    let fitting = AdjustableSettings::new(request, scope, &agencies, default_delta(records));
     let (dataset, delta, epsilon) = (sanitise_name(dataset_name), fitting.delta, fitting.epsilon);
     let notes = notes.iter().map(|note| format!("note: {note}"));
     if let Some(base) = request.tuning.base.clone() {

@@ -8,7 +8,7 @@ use tributary_job::Plan;
 use tributary_job::catalogue::Budget;
 
 /// Computes the privacy cost ("price") of one job, and caches it for each distinct budget.
-pub(super) struct Pricer<'a> {
+pub(super) struct CostCalculator<'a> {
     privacy: Option<&'a JobPrivacy>,
     /// Cached prices, keyed by the bit patterns of a budget's epsilon and delta.
     prices: BTreeMap<(u64, u64), Option<(AccountTerms, Spent)>>,
@@ -22,7 +22,7 @@ pub(super) struct ComposedCost {
     pub(super) factor: f64,
 }
 
-impl<'a> Pricer<'a> {
+impl<'a> CostCalculator<'a> {
     pub(super) fn new(plan: &'a Plan) -> Self {
         Self { privacy: plan.privacy.as_ref(), prices: BTreeMap::new() }
     }

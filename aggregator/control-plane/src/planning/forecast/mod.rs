@@ -12,7 +12,7 @@ use tributary_dp::Unit;
 use tributary_job::catalogue::{Budget, Limits};
 use tributary_job::{JobSpec, Plan};
 
-use self::cost::{ComposedCost, Pricer};
+use self::cost::{ComposedCost, CostCalculator};
 pub use self::spending::Spending;
 use crate::catalogue::Entry;
 use crate::jobs::omitted_settings::short_list;
@@ -62,7 +62,7 @@ pub fn findings(
     entries: &[Entry],
     allowances: &[Allowance],
 ) -> Vec<Finding> {
-    let mut pricer = Pricer::new(plan);
+    let mut pricer = CostCalculator::new(plan);
     let epsilon = plan.epsilon().ok().flatten().map(|planned| planned.epsilon);
     let mut all_findings = Vec::new();
     for agency in &spec.agencies {
@@ -148,7 +148,7 @@ fn privacy_unit_mismatch(spec: &JobSpec, entry: &Entry) -> Option<String> {
 }
 
 /// Returns a finding if the job exceeds the agency's remaining budget, annual limit or whole budget.
-fn over_budget(pricer: &mut Pricer<'_>, limits: &Limits) -> Option<Finding> {
+fn over_budget(pricer: &mut CostCalculator<'_>, limits: &Limits) -> Option<Finding> {
     let budget = limits.budget?;
     let share = pricer.share(budget)?;
     if let Some(remaining) = budget.remaining.filter(|remaining| share > remaining.unreserved_share)
@@ -182,7 +182,7 @@ fn over_budget(pricer: &mut Pricer<'_>, limits: &Limits) -> Option<Finding> {
 
 /// Returns a finding if the job, composed with earlier jobs, exceeds a study's or project's epsilon at an agency.
 fn over_allowance(
-    pricer: &mut Pricer<'_>,
+    pricer: &mut CostCalculator<'_>,
     Allowance { name, epsilon: limit, spending }: &Allowance,
     agency: &str,
     budget: Option<Budget>,

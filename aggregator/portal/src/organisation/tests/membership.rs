@@ -72,7 +72,7 @@ async fn restart(fixture: &SignInFixture, change: impl FnOnce(&mut SignInConfig)
 }
 
 #[tokio::test]
-async fn a_lost_group_ends_the_work_in_its_project_and_a_lost_role_ends_all() {
+async fn losing_a_group_ends_project_work_and_losing_the_role_ends_all_work() {
     let fixture = start("").await;
     let ada = fixture.sign_in("", json!({"groups": ["research", "hearts"]})).await;
     let bob = fixture.sign_in("", json!({"sub": "2", "groups": ["research", "hearts"]})).await;

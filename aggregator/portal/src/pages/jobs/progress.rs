@@ -16,12 +16,12 @@ const MAX_EXPANDED_AGENCIES: usize = 20;
 pub fn tone(job: &JobStatus) -> Tone {
     match job.state {
         JobState::Waiting => Tone::Waiting,
-        JobState::Training if job.stalled => Tone::Bad,
+        JobState::Training if job.stalled => Tone::Failure,
         JobState::Training if !job.deferrals.is_empty() => Tone::Waiting,
         JobState::Training => Tone::Busy,
-        JobState::Done => Tone::Good,
+        JobState::Done => Tone::Success,
         JobState::Failed if job.is_cancelled() => Tone::Plain,
-        JobState::Failed => Tone::Bad,
+        JobState::Failed => Tone::Failure,
     }
 }
 
@@ -111,7 +111,7 @@ fn approximate_duration(seconds: u64) -> String {
 pub fn agencies(names: &[String], job: &JobStatus, metrics: Option<&JobMetrics>) -> Markup {
     let mut all: Vec<(&String, Option<(Tone, String)>)> =
         names.iter().map(|name| (name, agency_status(name, job))).collect();
-    all.sort_by_key(|(_, status)| !matches!(status, Some((Tone::Waiting | Tone::Bad, _))));
+    all.sort_by_key(|(_, status)| !matches!(status, Some((Tone::Waiting | Tone::Failure, _))));
     let rounds = metrics.map_or(0, |metrics| metrics.spent.len()).max(job.round as usize);
     let row = |(name, status): &(&String, Option<(Tone, String)>)| {
         let round_count =
@@ -145,17 +145,17 @@ pub fn agencies(names: &[String], job: &JobStatus, metrics: Option<&JobMetrics>)
 
 fn agency_status(name: &String, job: &JobStatus) -> Option<(Tone, String)> {
     if let Some(why) = job.sits_out.get(name) {
-        return Some((Tone::Bad, format!("not participating: {why}")));
+        return Some((Tone::Failure, format!("not participating: {why}")));
     }
     let agency_deferral = job.deferrals.iter().find(|one| one.agency == *name);
     if let Some(deferral) = agency_deferral.filter(|_| job.state == JobState::Training) {
         return Some((Tone::Waiting, describe_deferral(&deferral.reason)));
     }
     let lists = [
-        (&job.missing, Tone::Bad, "not connected"),
+        (&job.missing, Tone::Failure, "not connected"),
         (&job.asked, Tone::Waiting, "has not accepted yet"),
         (&job.waiting_for, Tone::Busy, "awaited"),
-        (&job.survivors_last, Tone::Good, "takes part"),
+        (&job.survivors_last, Tone::Success, "takes part"),
     ];
     let found = lists.into_iter().find(|(list, ..)| list.contains(name));
     found.filter(|_| job.state == JobState::Training).map(|(_, tone, label)| (tone, label.into()))
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_is_at_one_step_and_says_how_long_the_rest_takes() {
+    fn job_shows_its_current_step_and_remaining_time() {
         let metrics = JobMetrics { mean_round_millis: Some(4000), ..JobMetrics::default() };
         let running = job(JobState::Training, 25);
         let asked = vec!["va".to_owned()];

@@ -30,11 +30,11 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
         found.extend(subject.map(|subject| (tone, kind, text(subject))));
     };
     for fault in &state.faults {
-        add(Tone::Bad, "service", Some(fault.clone()), "`aggregator status` has the details.");
+        add(Tone::Failure, "service", Some(fault.clone()), "`aggregator status` has the details.");
     }
     let lost = state.lost_objects;
     let lost = (lost > 0).then(|| format!("Stored objects that are missing or changed: {lost}"));
-    add(Tone::Bad, "lost objects", lost, "`aggregator store check` names them and their jobs.");
+    add(Tone::Failure, "lost objects", lost, "`aggregator store check` names them and their jobs.");
     let enrolled = state.agencies.iter().filter(|agency| !agency.report.revoked);
     let absent = |is_selected: fn(&AgencyState) -> bool| {
         let absent =
@@ -42,13 +42,13 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
         join_truncated(absent.map(|agency| agency.report.agency.as_str()), MAX_NAMES)
     };
     add(
-        Tone::Bad,
+        Tone::Failure,
         "no valid certificate",
         absent(|agency| agency.report.certificate.is_none()),
         "`aggregator enrol token` creates a token for a new certificate.",
     );
     add(
-        Tone::Bad,
+        Tone::Failure,
         "not connected",
         absent(|agency| agency.report.certificate.is_some()),
         "Jobs continue without these agencies if enough others remain. `agency-node doctor` at the agency gives the cause.",
@@ -67,13 +67,13 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
     found.extend(blocked.take(MAX_NAMES).map(|job| {
         let cause = if job.reason.is_empty() { &job.step } else { &job.reason };
         let text = html! { a href={ "/jobs/" (job.id) } { (job.id) } p.note { (cause) } };
-        (Tone::Bad, "job stalled", text)
+        (Tone::Failure, "job stalled", text)
     }));
     html! {
         section.attention[!found.is_empty()] {
             h2 { "Health" }
             @if found.is_empty() {
-                p { (badge(Tone::Good, "healthy")) " No fault is reported, all agencies are connected, and no certificate is due for renewal." }
+                p { (badge(Tone::Success, "healthy")) " No fault is reported, all agencies are connected, and no certificate is due for renewal." }
             } @else {
                 ul.items { @for (tone, kind, text) in found { li { (badge(tone, kind)) " " (text) } } }
             }
@@ -96,7 +96,7 @@ pub fn certificates(state: &Operations, now: i64) -> Markup {
             days => format!("{days} days"),
         };
         let tone =
-            if certificate.is_due || certificate.ends <= now { Tone::Bad } else { Tone::Plain };
+            if certificate.is_due || certificate.ends <= now { Tone::Failure } else { Tone::Plain };
         vec![
             nowrap(&certificate.holder.to_string()),
             nowrap(&format_utc_date(certificate.ends)),

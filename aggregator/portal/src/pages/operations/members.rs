@@ -24,13 +24,13 @@ pub fn agencies(all: &[AgencyState], search: &str) -> Markup {
         let (tone, state) = match (&agency.session, agency.away_since) {
             _ if agency.report.revoked => (Tone::Plain, "revoked".to_owned()),
             (Some(session), _) => {
-                (Tone::Good, format!("connected since {}", format_utc_date(session.since)))
+                (Tone::Success, format!("connected since {}", format_utc_date(session.since)))
             }
             (None, Some(since)) => (
-                Tone::Bad,
+                Tone::Failure,
                 format!("disconnected since {}: outdated budget ledger", format_utc_date(since)),
             ),
-            (None, None) => (Tone::Bad, "not connected".to_owned()),
+            (None, None) => (Tone::Failure, "not connected".to_owned()),
         };
         let certificate = agency.report.certificate.as_ref();
         vec![
@@ -64,7 +64,7 @@ pub fn people(all: &[PersonState], search: &str) -> Markup {
     found.sort_by_key(|person| person.access != Access::Enrolled);
     let row = |person: &&PersonState| {
         let (tone, state) = match person.access {
-            Access::Enrolled => (Tone::Good, "enrolled"),
+            Access::Enrolled => (Tone::Success, "enrolled"),
             Access::Ended => (Tone::Plain, "ended"),
             Access::Revoked => (Tone::Plain, "revoked"),
         };

@@ -58,7 +58,7 @@ pub async fn page(
             .await
     });
     let preview_markup = match prepared.await? {
-        Ok(QueryPreview::Known { job, is_done: true }) => {
+        Ok(QueryPreview::AlreadySubmitted { job, is_done: true }) => {
             let job = job_names::find_by_id(&visitor.view(), &job).await?;
             let repeat_button = answer::repeat_button(&visitor, &job.id, answer::REPEAT_LABEL);
             let stored_answer = answer::render_answer(&visitor, job, &entries).await?;
@@ -68,7 +68,7 @@ pub async fn page(
                 (repeat_button)
             }
         }
-        Ok(QueryPreview::Known { job, .. }) => html! {
+        Ok(QueryPreview::AlreadySubmitted { job, .. }) => html! {
             p { "This query has been submitted already: " a href={ "/answers/" (job) } { "wait for its answer" } "." }
         },
         Ok(QueryPreview::New(new_query)) => {

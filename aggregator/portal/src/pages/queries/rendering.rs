@@ -28,14 +28,14 @@ pub enum AnswerFile {
     /// JSON, with one object per group.
     Json,
     /// The chart of the column with this number, counted from 1, as an SVG image.
-    Picture(usize),
+    Chart(usize),
 }
 
 impl AnswerFile {
     /// Parses a download's file name.
     pub fn from_name(name: &str) -> Option<Self> {
         let number = name.strip_prefix("column-").and_then(|rest| rest.strip_suffix(".svg"));
-        let picture = number.and_then(|number| number.parse().ok()).map(Self::Picture);
+        let picture = number.and_then(|number| number.parse().ok()).map(Self::Chart);
         [Self::Csv, Self::Json].into_iter().chain(picture).find(|file| file.name() == name)
     }
 
@@ -43,7 +43,7 @@ impl AnswerFile {
         match self {
             Self::Csv => "answer.csv".to_owned(),
             Self::Json => "answer.json".to_owned(),
-            Self::Picture(number) => format!("column-{number}.svg"),
+            Self::Chart(number) => format!("column-{number}.svg"),
         }
     }
 
@@ -56,7 +56,7 @@ impl AnswerFile {
         match self {
             Self::Csv => Some(("text/csv; charset=utf-8", show::csv(answer))),
             Self::Json => Some(("application/json", show::json(answer, warnings))),
-            Self::Picture(number) => {
+            Self::Chart(number) => {
                 let (_, chart) =
                     charts(verified, answer).into_iter().find(|(at, _)| at + 1 == number)?;
                 // A downloaded image must be understandable without its page.
@@ -101,7 +101,7 @@ pub fn answer(verified: &VerifiedAnswer, answer: &Answer) -> (Markup, Markup) {
             a href=(address(AnswerFile::Csv)) { "CSV" }
             a href=(address(AnswerFile::Json)) { "JSON" }
             @for (at, _) in &charts {
-                a href=(address(AnswerFile::Picture(at + 1))) { "Chart of " (answer.columns.get(*at).map_or("", String::as_str)) }
+                a href=(address(AnswerFile::Chart(at + 1))) { "Chart of " (answer.columns.get(*at).map_or("", String::as_str)) }
             }
         }
         @if has_groups && !charts.is_empty() {

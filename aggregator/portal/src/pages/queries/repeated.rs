@@ -75,7 +75,7 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
         query_form::preview_query(&task_visitor, prepared_query, &entries, reuse).await
     });
     let main = match prepared.await?? {
-        QueryPreview::Known { job, .. } => html! {
+        QueryPreview::AlreadySubmitted { job, .. } => html! {
             p { "This query was run before at these agencies: " a href={ "/answers/" (job) } { "see their answer" } "." }
         },
         QueryPreview::New(new) => costs(&new, &id, token),

@@ -14,7 +14,7 @@ use tributary_job::Operation;
 use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_render::forms::{self, Field};
 use tributary_render::{checkboxes, radio_buttons};
-use tributary_settings::Mistake;
+use tributary_settings::SettingError;
 use tributary_value::calendar::format_utc_date;
 
 use crate::content::study_form::StudyForm;
@@ -96,11 +96,11 @@ pub async fn send(
         }
         // These errors concern agencies and their datasets, which only the store can check.
         Err(OperationError::InvalidField { field, problem, .. }) => {
-            let mistake = Mistake { field: field.to_owned(), problem };
+            let mistake = SettingError { field: field.to_owned(), problem };
             render_page(&view, &draft, &[mistake], token).await
         }
         Err(OperationError::Invalid(problem)) => {
-            let mistake = Mistake { field: "agencies".to_owned(), problem };
+            let mistake = SettingError { field: "agencies".to_owned(), problem };
             render_page(&view, &draft, &[mistake], token).await
         }
         Err(error) => Err(error.into()),
@@ -133,7 +133,7 @@ fn confirmation_page(
 async fn render_page(
     view: &View,
     draft: &StudyForm,
-    mistakes: &[Mistake],
+    mistakes: &[SettingError],
     token: &str,
 ) -> Result<PageContent, ErrorPage> {
     let problem = mistakes.iter().find(|mistake| mistake.field == "project");
@@ -144,7 +144,7 @@ async fn render_page(
             div.problem {
                 p { "Nothing was sent:" }
                 ul {
-                    @for Mistake { field, problem } in mistakes {
+                    @for SettingError { field, problem } in mistakes {
                         li { a href={ "#" (field) } { (field) } ": " (problem) }
                     }
                 }
@@ -156,7 +156,7 @@ async fn render_page(
     Ok(PageContent { status, ..PageContent::new("Request access to a dataset", main) })
 }
 
-fn fields(draft: &StudyForm, mistakes: &[Mistake]) -> Markup {
+fn fields(draft: &StudyForm, mistakes: &[SettingError]) -> Markup {
     let problem = |name: &str| {
         let own = mistakes.iter().find(|mistake| mistake.field == name);
         own.map(|mistake| mistake.problem.as_str())

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// Summary statistics of repeated timings, in seconds.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub struct Spread {
+pub struct TimingSummary {
     /// Median duration.
     pub median: f64,
     /// Minimum duration.
@@ -19,7 +19,7 @@ pub struct Spread {
     pub n: usize,
 }
 
-impl Spread {
+impl TimingSummary {
     /// Summarises `times`. All fields are zero if it is empty.
     pub fn from_times(times: &[f64]) -> Self {
         let mut sorted = times.to_vec();
@@ -34,7 +34,7 @@ impl Spread {
 
 /// Returns the median of `times`, or zero if it is empty.
 pub fn median(times: &[f64]) -> f64 {
-    Spread::from_times(times).median
+    TimingSummary::from_times(times).median
 }
 
 /// The result of `work`, and the seconds that it took.
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn spread_gives_median_minimum_and_maximum() {
-        let spread = Spread::from_times(&[3.0, 1.0, 2.0]);
+        let spread = TimingSummary::from_times(&[3.0, 1.0, 2.0]);
         assert_eq!((spread.median, spread.min, spread.max, spread.n), (2.0, 1.0, 3.0, 3));
         assert_eq!(median(&[4.0, 1.0]), 2.5);
         assert_eq!(median(&[]), 0.0);

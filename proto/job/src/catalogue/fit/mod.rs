@@ -12,9 +12,9 @@ use super::{Research, Study};
 
 /// How a study's purpose fits a dataset's terms.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Fit {
+pub enum TermsMatch {
     /// The terms permit the study.
-    Fits,
+    Permitted,
     /// These terms need human review. Each is a code with its description, as in
     /// `IRB: with an ethics committee's approval`.
     NeedsReview(Vec<String>),
@@ -34,7 +34,7 @@ use CodeOutcome::{Ask, No, Yes};
 
 /// Checks a study against a dataset's terms.
 #[must_use]
-pub fn fit(terms: &Terms, study: &Study) -> Fit {
+pub fn fit(terms: &Terms, study: &Study) -> TermsMatch {
     let (mut to_review, mut excluding) = (Vec::new(), Vec::new());
     let mut codes = terms.uses().into_iter();
     let permission = codes.next().map(|code| (check_permission(&code.code, study), code));
@@ -47,9 +47,9 @@ pub fn fit(terms: &Terms, study: &Study) -> Fit {
         }
     }
     match (excluding.is_empty(), to_review.is_empty()) {
-        (false, _) => Fit::Excluded(excluding),
-        (true, false) => Fit::NeedsReview(to_review),
-        (true, true) => Fit::Fits,
+        (false, _) => TermsMatch::Excluded(excluding),
+        (true, false) => TermsMatch::NeedsReview(to_review),
+        (true, true) => TermsMatch::Permitted,
     }
 }
 

@@ -29,11 +29,11 @@ fn terms(permission: &str, modifiers: &[&str]) -> Terms {
     Terms { permission: permission.into(), modifiers }
 }
 
-fn outcome_label(fit: &Fit) -> &'static str {
+fn outcome_label(fit: &TermsMatch) -> &'static str {
     match fit {
-        Fit::Fits => "fits",
-        Fit::NeedsReview(_) => "review",
-        Fit::Excluded(_) => "excluded",
+        TermsMatch::Permitted => "fits",
+        TermsMatch::NeedsReview(_) => "review",
+        TermsMatch::Excluded(_) => "excluded",
     }
 }
 
@@ -77,7 +77,7 @@ fn each_modifier_is_checked_against_its_study_field() {
     }
     // Only the term that excludes the study is reported.
     let both = fit(&terms("GRU", &["PUB", "NCU"]), &commercial);
-    assert_eq!(both, Fit::Excluded(vec!["NCU: no commercial use".into()]));
+    assert_eq!(both, TermsMatch::Excluded(vec!["NCU: no commercial use".into()]));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::constants::MAX_WIDTH;
 use crate::serde_defaults::is_default;
-use crate::spec::{GroupSpec, JobSpec, LabelValues, Mistakes, PrivacyMode, SpecError};
+use crate::spec::{GroupSpec, JobSpec, LabelValues, ErrorCollector, PrivacyMode, SpecError};
 
 /// Maximum number of criteria in a gate.
 const MAX_CRITERIA: usize = 16;
@@ -158,7 +158,7 @@ impl GateSpec {
 
 /// Validates both sections against the rest of a job whose data and model are valid.
 pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
-    let mut mistakes = Mistakes::default();
+    let mut mistakes = ErrorCollector::default();
     let binary = matches!(job.data.label.values, LabelValues::Binary { .. });
     let binary = binary && job.data.label.duration.is_none();
     let label_problem = if job.data.label.is_number() {
@@ -181,7 +181,7 @@ pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
 }
 
 impl FairnessSpec {
-    fn check(&self, job: &JobSpec, mistakes: &mut Mistakes) {
+    fn check(&self, job: &JobSpec, mistakes: &mut ErrorCollector) {
         let noise = self.noise_multiplier.is_finite() && self.noise_multiplier > 0.0;
         mistakes.require(noise, "fairness.noise_multiplier", "must be finite and positive");
         let threshold = self.threshold > 0.0 && self.threshold < 1.0;
@@ -223,7 +223,7 @@ impl FairnessSpec {
 }
 
 impl RepairSpec {
-    fn check(&self, job: &JobSpec, mistakes: &mut Mistakes) {
+    fn check(&self, job: &JobSpec, mistakes: &mut ErrorCollector) {
         let rates = || self.keep.iter().flatten().copied();
         let is_share = |share: f64| share > 0.0 && share <= 1.0;
         match job.data.groups.iter().find(|groups| groups.column == self.by) {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::Graph;
 use super::shapes::element_count;
 use super::step::{Attention, Conv, Linear, Matmul, Pool, Recurrent, Step, Value};
-use crate::spec::{Mistakes, SpecError, require};
+use crate::spec::{ErrorCollector, SpecError, require};
 use tributary_ledger::canonical_json;
 
 /// Maximum size as canonical JSON, in bytes. ResNet-18 takes 8 KiB.
@@ -48,7 +48,7 @@ impl Graph {
             _ => 0,
         });
         let constants: usize = constants.sum();
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         for (field, what, count, max) in [
             ("model.inputs", "inputs", self.inputs.len(), MAX_INPUTS),
             ("model.steps", "steps", self.steps.len(), MAX_STEPS),

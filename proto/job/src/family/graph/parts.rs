@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Graph, GraphInitial, GraphInput, GraphTensor, InputKind};
 use crate::model::layout::MAX_PARAMETERS;
-use crate::spec::{MAX_VOCABULARY, Mistakes, SpecError, check_line};
+use crate::spec::{MAX_VOCABULARY, ErrorCollector, SpecError, check_line};
 
 /// Maximum characters in a tensor name.
 const MAX_NAME_CHARS: usize = 256;
@@ -23,7 +23,7 @@ const MAX_INITIAL: f64 = 1e30;
 impl Graph {
     /// Checks inputs and tensors.
     pub(super) fn check_parts(&self) -> Result<(), SpecError> {
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         for (number, input) in self.inputs.iter().enumerate() {
             if let Some(problem) = input.problem() {
                 errors.report("model.inputs", format!("input {number}: {problem}"));

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::transformer::{check_memory, microbatch_bytes};
 use super::{AdapterExport, Export, Family, LoraSpec, Memory, TrainedBy};
 use crate::model::layout::ParameterLayout;
-use crate::spec::{DataSpec, Mistakes, SpecError, check_line, check_sha256, require};
+use crate::spec::{DataSpec, ErrorCollector, SpecError, check_line, check_sha256, require};
 
 pub use adapters::{AdaptedLinearLayer, PREFIX};
 pub use network::{DecoderKind, DecoderNetwork, RotaryScaling};
@@ -185,7 +185,7 @@ impl Family for Pretrained {
     }
 
     fn validate(&self) -> Result<(), SpecError> {
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         errors.check(check_line("model.base", &self.base, 256));
         if errors.check(self.resolved.check()) {
             errors.check(self.lora.validate(self.resolved.network.layers));

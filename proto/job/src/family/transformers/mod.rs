@@ -16,7 +16,7 @@ use super::transformer::microbatch_bytes;
 use super::{AdapterExport, Export, Family, ImageShape, LoraSpec, Memory, TrainedBy};
 use crate::calibration::OutputLayer;
 use crate::model::layout::{Initial, ParameterLayout};
-use crate::spec::{DataSpec, Mistakes, SpecError, check_line};
+use crate::spec::{DataSpec, ErrorCollector, SpecError, check_line};
 
 pub use architecture::{Architecture, MapGroup, Task};
 pub use inputs::{Alphabet, Pixels};
@@ -88,7 +88,7 @@ impl Family for Transformers {
 
     fn validate(&self) -> Result<(), SpecError> {
         let PinnedBase { revision, licence, files, architecture, .. } = &self.resolved;
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         errors.check(check_line("model.base", &self.base, 256));
         errors.check(check_files(files, revision.as_deref(), licence.as_deref()));
         if errors.check(architecture.check())

@@ -1,7 +1,7 @@
 //! Validates the other sections of a job against its tree settings.
 
 use super::{MAX_DEPTH, Method, Shape, SumKind, Trees};
-use crate::spec::{JobSpec, Mistakes, OptimiserKind, PrivacyMode, SpecError};
+use crate::spec::{JobSpec, ErrorCollector, OptimiserKind, PrivacyMode, SpecError};
 
 /// Upper limit on `leaves * model outputs`, counting the leaves of all trees in one round's sum. A node holds up to
 /// this many values for each person whose records it sums.
@@ -13,7 +13,7 @@ const MAX_LEAVES: u64 = 1 << 18;
 /// Reports every incompatible setting.
 pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
     let (training, privacy) = (&spec.training, &spec.privacy);
-    let mut errors = Mistakes::default();
+    let mut errors = ErrorCollector::default();
     let trees_in_sum =
         if trees.method == Method::Greedy { 1 } else { Shape::new(trees, 1).candidate_count() };
     let leaves = (trees_in_sum as u64) << trees.depth.min(MAX_DEPTH);

@@ -2,7 +2,7 @@
 //! model.
 
 use super::*;
-use crate::model::history::{Best, Evaluations};
+use crate::model::history::{BestEvaluation, Evaluations};
 use crate::plan::tests::{self, JOB, manifest};
 use crate::plan::{Operation, Plan};
 use crate::spec::GroupSpec;
@@ -113,7 +113,7 @@ fn continuation_starts_from_the_predecessors_best_model() {
     let best = vec![1.5; old.state.parameters.len()];
     old.state.evaluations = Some(Evaluations {
         sums: vec![vec![1; length]],
-        best: Some(Best { evaluation: 0, parameters: best.clone() }),
+        best: Some(BestEvaluation { evaluation: 0, parameters: best.clone() }),
     });
     old.certificate = sign_state(&old.job, &old.state, &identities(1));
     let next = Job::new(old.continuation_manifest(&evaluated)).unwrap();

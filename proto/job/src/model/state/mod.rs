@@ -380,7 +380,7 @@ mod tests {
 
     #[test]
     fn evaluations_are_encoded_and_hashed_with_the_state() {
-        use crate::model::history::Best;
+        use crate::model::history::BestEvaluation;
         let mut s = state();
         let (d, job) = (s.parameters.len(), JobHash([1; 32]));
         let plain = s.hash(&job);
@@ -389,7 +389,7 @@ mod tests {
         let evaluations = s.evaluations.as_mut().unwrap();
         evaluations.sums = vec![vec![1, -2, 3], vec![4, 5, 6]];
         let two = s.hash(&job);
-        let best = Best { evaluation: 1, parameters: vec![0.5; d] };
+        let best = BestEvaluation { evaluation: 1, parameters: vec![0.5; d] };
         s.evaluations.as_mut().unwrap().best = Some(best);
         let hashes = [plain, none, two, s.hash(&job)];
         assert!((0..4).all(|i| (0..i).all(|j| hashes[i] != hashes[j])));

@@ -11,7 +11,7 @@ use tributary_dp::{Grid, Release};
 
 use super::QuerySpec;
 use super::draws::{DRAWS, Draws, percentile_interval};
-use super::filter::{Comparison, Truth};
+use super::filter::{Comparison, SqlBool};
 use super::formula::{CompiledFormula, Count, Formula, Sums};
 use super::key::Label;
 use super::tally::{Layout, Measure};
@@ -275,7 +275,7 @@ impl<'a> AnswerRows<'a> {
         let (mut groups, others) = self.groups(total)?;
         let selection = &self.spec.answer;
         if let Some(having) = &selection.having {
-            groups.retain(|group| self.holds(having, group) == Truth::Yes);
+            groups.retain(|group| self.holds(having, group) == SqlBool::Yes);
         }
         let mut sorted: Vec<(Vec<Label>, Group)> = groups
             .into_iter()
@@ -369,19 +369,19 @@ impl<'a> AnswerRows<'a> {
         suppressed.reduce(f64::max)
     }
 
-    fn holds(&self, having: &Having, group: &Group) -> Truth {
+    fn holds(&self, having: &Having, group: &Group) -> SqlBool {
         match having {
-            Having::All(parts) => Truth::all(parts.iter().map(|part| self.holds(part, group))),
-            Having::Any(parts) => Truth::any(parts.iter().map(|part| self.holds(part, group))),
+            Having::All(parts) => SqlBool::all(parts.iter().map(|part| self.holds(part, group))),
+            Having::Any(parts) => SqlBool::any(parts.iter().map(|part| self.holds(part, group))),
             Having::Not(part) => !self.holds(part, group),
             Having::Compare { left, is, right } => {
                 match (self.value(left, group), self.value(right, group)) {
-                    (Some(left), Some(right)) => Truth::from_bool(is.holds(left, right)),
-                    _ => Truth::Unknown,
+                    (Some(left), Some(right)) => SqlBool::from_bool(is.holds(left, right)),
+                    _ => SqlBool::Unknown,
                 }
             }
             Having::Missing(formula) => {
-                Truth::from_bool(self.label(formula, group) == Label::Missing)
+                SqlBool::from_bool(self.label(formula, group) == Label::Missing)
             }
         }
     }

@@ -7,7 +7,7 @@ use tributary_dp::Unit;
 use super::outline::{PlanInputs, PlanResult};
 use super::{Operation, OperationKind, Round, StateAccess};
 use crate::evaluation::{Bins, EvaluationMetrics, Keep, Metric, RECORD_NORM, SelectionRules};
-use crate::model::history::Best;
+use crate::model::history::BestEvaluation;
 use crate::model::state::{ModelState, StateError};
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
@@ -173,7 +173,7 @@ impl Plan {
         let best = rules.evaluate(&evaluations.sums).best;
         if rules.keep == Keep::Best && best == Some(evaluation) {
             let (evaluation, parameters) = (evaluation as u32, next.parameters.clone());
-            evaluations.best = Some(Best { evaluation, parameters });
+            evaluations.best = Some(BestEvaluation { evaluation, parameters });
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::Job;
 use crate::evaluation::Keep;
 use crate::manifest::Manifest;
-use crate::model::history::Best;
+use crate::model::history::BestEvaluation;
 use crate::model::state::ModelState;
 use crate::plan::{Operation, Plan};
 use crate::spec::JobSpec;
@@ -148,7 +148,7 @@ fn state_with_a_forged_evaluation_history_is_rejected() {
     assert!(
         error_after(&|s| {
             let parameters = s.parameters.clone();
-            s.evaluations.as_mut().unwrap().best = Some(Best { evaluation: 0, parameters });
+            s.evaluations.as_mut().unwrap().best = Some(BestEvaluation { evaluation: 0, parameters });
         })
         .contains("best")
     );

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::groups::{self, GroupSpec};
 use super::text::TextSpec;
-use super::{FeatureSpec, LabelSpec, LabelValues, Mistakes, SpecError};
+use super::{FeatureSpec, LabelSpec, LabelValues, ErrorCollector, SpecError};
 use crate::serde_defaults::is_default;
 
 /// Maximum length of a column name or listed value, in bytes.
@@ -228,7 +228,7 @@ impl DataSpec {
     /// Reports every invalid setting.
     pub fn validate(&self) -> Result<(), SpecError> {
         self.check_texts()?;
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         errors.check(self.label.validate());
         errors.check(groups::check(self));
         if let Some(text) = &self.text {

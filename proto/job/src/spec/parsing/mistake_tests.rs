@@ -1,6 +1,6 @@
 //! How mistakes in a job file are reported, and the generated reference of its settings.
 
-use tributary_settings::Mistake;
+use tributary_settings::SettingError;
 use tributary_settings::reference::markdown;
 use tributary_settings::via_json::parse;
 
@@ -9,7 +9,7 @@ use crate::plan::tests::JOB;
 
 fn mistakes(text: &str) -> Vec<String> {
     let parse_error = parse::<JobSpec>(text).unwrap_err();
-    parse_error.mistakes.iter().map(Mistake::to_string).collect()
+    parse_error.mistakes.iter().map(SettingError::to_string).collect()
 }
 
 #[test]
@@ -26,7 +26,7 @@ fn unknown_key_or_variant_suggests_the_nearest_match() {
 }
 
 #[test]
-fn every_mistake_has_its_line_and_its_path() {
+fn every_error_has_its_line_and_its_path() {
     let text = JOB
         .replace("[model]", "[modl]")
         .replace("hidden = [4]", "hidden = [4.5]")

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use tributary_secagg::MAX_ROSTER;
 
 use super::{
-    DataSpec, JobSpec, Mistakes, ModelSpec, PrivacySpec, SecureAggregationSpec, SpecError,
+    DataSpec, JobSpec, ErrorCollector, ModelSpec, PrivacySpec, SecureAggregationSpec, SpecError,
     TrainingSpec, check_agencies, defaults, derived_defaults::DefaultSettings,
 };
 
@@ -32,7 +32,7 @@ impl JobSpec {
 fn add_validation_errors(parse_error: tributary_settings::SettingsError) -> SpecError {
     // The repaired file is the readable part of the job file, with typos corrected.
     let tributary_settings::SettingsError { mistakes, repaired: repaired_file } = parse_error;
-    let mut errors = Mistakes::new(mistakes);
+    let mut errors = ErrorCollector::new(mistakes);
     let text = toml::to_string(&repaired_file).unwrap_or_default();
     let given = defaults::ExplicitKeys::parse(&text);
     if let Ok(spec) = tributary_settings::via_json::from_table::<JobSpec>(&repaired_file) {

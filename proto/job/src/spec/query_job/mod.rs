@@ -11,7 +11,7 @@ use tributary_ledger::canonical_json;
 use super::derived_defaults::{CLIP_NORM, SAMPLING_RATE};
 use super::privacy::default_statistics_noise;
 use super::{
-    DataSpec, JobSpec, MAX_DESCRIPTION_CHARS, Mistakes, ModelSpec, OmittedSettings, PrivacyMode,
+    DataSpec, JobSpec, MAX_DESCRIPTION_CHARS, ErrorCollector, ModelSpec, OmittedSettings, PrivacyMode,
     PrivacySpec, SecureAggregationSpec, SpecError, TrainingSpec, printable,
 };
 use crate::query::QuerySpec;
@@ -152,7 +152,7 @@ impl JobSpec {
 
     /// Validates the query and checks that the job has no training sections.
     pub(super) fn validate_query(&self, query: &QuerySpec) -> Result<(), SpecError> {
-        let mut errors = Mistakes::default();
+        let mut errors = ErrorCollector::default();
         for (section, is_absent) in [
             ("data", is_default(&self.data)),
             ("model", is_default(&self.model)),

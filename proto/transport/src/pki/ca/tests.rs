@@ -25,7 +25,7 @@ fn with_leaf<T>(pem: &str, inspect: impl FnOnce(&X509Certificate<'_>) -> T) -> T
 }
 
 #[test]
-fn the_authority_signs_leaves_and_nothing_else() {
+fn ca_signs_only_leaf_certificates() {
     let (ca, _) = authority();
     with_leaf(ca.certificate_pem(), |c| {
         let constraints = c.basic_constraints().unwrap().unwrap();
@@ -101,7 +101,7 @@ fn requests_need_a_valid_self_signature_by_a_p256_key() {
 }
 
 #[test]
-fn a_leaf_never_outlives_its_authority() {
+fn leaf_certificate_never_outlives_its_ca() {
     let (ca, _) = authority();
     let server = ca.issue_server(&["localhost"], DAY * 100, now() + DAY).unwrap();
     assert_eq!(server.not_after().unwrap(), ca.not_after());

@@ -19,7 +19,7 @@ use crate::engine::StateChange;
 use crate::session::timestamp;
 use crate::state::halt;
 use crate::state::ledger_head::contains;
-use crate::state::storage::{Durable as _, Storage};
+use crate::state::storage::{DurableStore as _, Storage};
 
 /// Why jobs end when the ledger is repaired: the cause that is stored with each job, and the explanation that is
 /// printed.

@@ -14,7 +14,7 @@ use tributary_job::catalogue::{
     CardError, ColumnCard, DatasetCard, RegistrationFacts, Study, card_digest,
 };
 use tributary_process::{eprintln_hint, println_hint};
-use tributary_settings::Mistake;
+use tributary_settings::SettingError;
 use tributary_settings::nearest::nearest;
 
 pub(crate) use self::template::toml_key;
@@ -271,7 +271,7 @@ fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<
         .columns
         .keys()
         .filter(|name| !has_column(name) || (header_columns.is_none() && is_empty_column(name)));
-    let mistakes: Vec<Mistake> =
+    let mistakes: Vec<SettingError> =
         missing.map(|name| missing_column(name, header_columns.as_deref())).collect();
     if !mistakes.is_empty() {
         return Err(CardError::from_card_mistakes(mistakes).into());
@@ -378,13 +378,13 @@ pub(super) fn exposure_warnings(
     Ok(exposed_sources.into_iter().map(warning).chain(derived_from_hidden).collect())
 }
 
-fn missing_column(name: &str, header_columns: Option<&[String]>) -> Mistake {
+fn missing_column(name: &str, header_columns: Option<&[String]>) -> SettingError {
     let nearest = nearest(name, header_columns.unwrap_or_default().iter().map(String::as_str));
     let problem = match nearest {
         Some(suggestion) => format!("the table has no such column; did you mean {suggestion:?}?"),
         None => "the table has no such column".to_owned(),
     };
-    Mistake { field: format!("columns.{name}"), problem }
+    SettingError { field: format!("columns.{name}"), problem }
 }
 
 fn records(row: &DatasetRow) -> anyhow::Result<Records> {

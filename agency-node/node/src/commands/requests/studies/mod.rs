@@ -228,7 +228,7 @@ pub(super) async fn submit_for_study(
             offered.with_case(context, |case| case.check_approval(policy, prior_consent, signed));
         let validity = validity.map_err(|error| error.to_string());
         Ok(match offered.status(context, consent) {
-            StudyStatus::Approved { grounds: ApprovalBasis::Study { .. }, .. } => Effect::Decisive,
+            StudyStatus::Approved { grounds: ApprovalBasis::Study { .. }, .. } => Effect::Authorises,
             StudyStatus::Approved { grounds, .. } => {
                 Effect::Unnecessary(format!("the request needs no approval: {grounds}"))
             }
@@ -239,7 +239,7 @@ pub(super) async fn submit_for_study(
             StudyStatus::Pending(why) if validity.is_ok() => Effect::NeedsMoreApprovals(why),
             StudyStatus::Pending(why)
             | StudyStatus::Unreadable { why, .. }
-            | StudyStatus::Refused(why) => Effect::Void(validity.err().unwrap_or(why)),
+            | StudyStatus::Refused(why) => Effect::Invalid(validity.err().unwrap_or(why)),
         })
     });
     let note = note.await?;

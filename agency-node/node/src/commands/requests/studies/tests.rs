@@ -15,7 +15,7 @@ use crate::fixtures::steward::{
     node_with_pending_job, node_with_pending_job_from, offer, register,
 };
 use crate::fixtures::studies::{canonical, study};
-use crate::state::storage::Durable as _;
+use crate::state::storage::DurableStore as _;
 
 fn render(brief: &StudyBrief) -> String {
     briefs::study_sections(brief).iter().map(ToString::to_string).collect()

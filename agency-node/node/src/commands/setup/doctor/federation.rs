@@ -8,7 +8,7 @@ use tributary_transport::pki::certificate::utc;
 use tributary_transport::roster::RosterError;
 use tributary_transport::{TransportError, TrustDomain};
 
-use super::{Examination, edit_command};
+use super::{NodeDiagnostics, edit_command};
 use crate::commands::peers::roster::{self, CheckedRoster, PinState};
 use crate::consent::Consent;
 use crate::policy::RosterTrust;
@@ -19,7 +19,7 @@ pub(super) const SET_CLOCK: &str = "sudo timedatectl set-ntp true";
 /// Maximum number of agencies that one message lists.
 const MAX_LISTED_AGENCIES: usize = 10;
 
-impl Examination<'_> {
+impl NodeDiagnostics<'_> {
     pub(super) async fn check_federation(&self, report: &mut Report, consent: &Consent) {
         let fetched = if self.check_certificate(report) {
             roster::fetch(self.dir, self.config)

@@ -38,7 +38,7 @@ pub(super) enum Scope {
 }
 
 /// A node under examination.
-struct Examination<'a> {
+struct NodeDiagnostics<'a> {
     dir: &'a DataDir,
     config: &'a Config,
     /// `None` if the policy file is missing or invalid.
@@ -74,7 +74,7 @@ pub(super) async fn examine(path: &Path, scope: Scope) -> Report {
             if file.exists() { edit_command(&file) } else { command(path, "setup --no-serve") };
         report.problem("policy", error, fix);
     });
-    let node = Examination { dir: &dir, config: &config, policy: policy.as_ref().ok() };
+    let node = NodeDiagnostics { dir: &dir, config: &config, policy: policy.as_ref().ok() };
     if let Err(error) = dir.identity() {
         let restore = node.command("backup restore BACKUP");
         report.key_problem("signing-key", error, &dir.signing_key_file(), restore);
@@ -102,7 +102,7 @@ fn edit_command(file: &Path) -> String {
     format!("${{EDITOR:-vi}} {}", quoted(file))
 }
 
-impl Examination<'_> {
+impl NodeDiagnostics<'_> {
     fn command(&self, arguments: &str) -> String {
         command(self.dir.path(), arguments)
     }

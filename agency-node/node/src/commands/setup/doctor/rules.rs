@@ -6,7 +6,7 @@ use tributary_job::catalogue::DatasetCard;
 use tributary_job::spec::PrivacyMode;
 use tributary_process::shell::quoted;
 
-use super::{Examination, edit_command};
+use super::{NodeDiagnostics, edit_command};
 use crate::budget_ledger::{BudgetLedger, BudgetStatus, ProtectedUnit};
 use crate::commands::setup::card::draft_path;
 use crate::commands::status::DatasetState;
@@ -14,7 +14,7 @@ use crate::consent::Consent;
 use crate::policy::Policy;
 use crate::state::storage::Storage;
 
-impl Examination<'_> {
+impl NodeDiagnostics<'_> {
     pub(super) async fn check_datasets(
         &self,
         report: &mut Report,

@@ -146,7 +146,7 @@ impl Source<'_> {
                             period(format!("width_bucket({local_time}, {bucket_edges})"))
                         )
                     }
-                    Periods::Every(unit) => {
+                    Periods::EveryUnit(unit) => {
                         period(format!("date_trunc('{}', {local_time})", unit_name(*unit)))
                     }
                 };
@@ -172,7 +172,7 @@ impl Source<'_> {
             Selection::All(parts) => joined(conditions_of(parts), " AND ", "true"),
             Selection::Any(parts) => joined(conditions_of(parts), " OR ", "false"),
             Selection::Null(at) => format!("c{at} IS NULL"),
-            Selection::Among(at, values) => {
+            Selection::InList(at, values) => {
                 format!("c{at} IN ({})", list(values.iter().map(|value| string_literal(value))))
             }
             Selection::Numbers(at, low, high) => {

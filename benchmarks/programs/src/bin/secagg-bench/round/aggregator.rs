@@ -25,7 +25,7 @@ use super::runner::{RoundMeasurement, Runner};
 use super::session::{Event, NoEnrolment, Sessions};
 use super::watch::end_with_parent;
 use crate::federation::Federation;
-use crate::output::{self, Spread};
+use crate::output::{self, TimingSummary};
 use crate::usage::{CpuTime, peak_rss_bytes};
 
 /// Capacity of the state machine's message queue, shared by all nodes, as in `aggregator serve`.
@@ -135,7 +135,7 @@ fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Res
         "uploads": plan.uploads.get(),
         "threads": plan.threads.get(),
         "quorum": quorum,
-        "round_s": Spread::from_times(&rounds_s),
+        "round_s": TimingSummary::from_times(&rounds_s),
         "rounds_s": rounds_s,
         "wall_s_per_round": wall / timed_rounds as f64,
         "phases": phases,

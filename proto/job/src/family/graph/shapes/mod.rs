@@ -3,7 +3,7 @@
 //! A value is a network input or the output of a step, and a tensor is a named weight. Steps are identified by the
 //! index of their output value. Jobs are untrusted, so sizes are `u64` with checked arithmetic.
 
-mod forms;
+mod reshaping;
 mod products;
 mod windows;
 
@@ -146,27 +146,27 @@ impl<'a> Scope<'a> {
 
     fn infer_shape(&self, step: &Step) -> ShapeResult {
         match step {
-            Step::Map(step) => forms::map(step, self),
+            Step::Map(step) => reshaping::map(step, self),
             Step::Linear(step) => products::linear(step, self),
             Step::Norm(step) => products::norm(step, self),
-            Step::Reshape(step) => forms::reshape(step, self),
-            Step::Combine(step) => forms::combine(step, self),
+            Step::Reshape(step) => reshaping::reshape(step, self),
+            Step::Combine(step) => reshaping::combine(step, self),
             Step::Conv(step) => windows::conv(step, self),
             Step::Pool(step) => windows::pool(step, self),
-            Step::Cat(step) => forms::cat(step, self),
-            Step::Permute(step) => forms::permute(step, self),
-            Step::Slice(step) => forms::slice(step, self),
+            Step::Cat(step) => reshaping::cat(step, self),
+            Step::Permute(step) => reshaping::permute(step, self),
+            Step::Slice(step) => reshaping::slice(step, self),
             Step::Embedding(step) => products::embedding(step, self),
             Step::Attention(step) => products::attention(step, self),
-            Step::Reduce(step) => forms::reduce(step, self),
-            Step::Softmax(step) => forms::softmax(step, self),
-            Step::Constant(step) => forms::constant(step),
-            Step::Expand(step) => forms::expand(step, self),
+            Step::Reduce(step) => reshaping::reduce(step, self),
+            Step::Softmax(step) => reshaping::softmax(step, self),
+            Step::Constant(step) => reshaping::constant(step),
+            Step::Expand(step) => reshaping::expand(step, self),
             Step::Parameter(step) => Ok(self.tensor(&step.weight)?.to_vec()),
-            Step::Dropout(step) => forms::dropout(step, self),
+            Step::Dropout(step) => reshaping::dropout(step, self),
             Step::Recurrent(step) => products::recurrent(step, self),
             Step::Matmul(step) => products::matmul(step, self),
-            Step::Fill(step) => forms::fill(step, self),
+            Step::Fill(step) => reshaping::fill(step, self),
             Step::Resize(step) => windows::resize(step, self),
             Step::Pad(step) => windows::pad(step, self),
         }

@@ -1,7 +1,7 @@
 //! Shape rules for matrix products, embeddings, attention, recurrent layers and normalisation.
 
 use super::super::step::{Attention, Embedding, Linear, Matmul, Norm, NormOver, Recurrent};
-use super::forms::{broadcast, check_finite};
+use super::reshaping::{broadcast, check_finite};
 use super::{Scope, ShapeResult, concat_shapes};
 
 pub(super) fn linear(step: &Linear, scope: &Scope<'_>) -> ShapeResult {

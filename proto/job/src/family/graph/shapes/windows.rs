@@ -1,7 +1,7 @@
 //! Shape rules for convolution, pooling, resizing and padding.
 
 use super::super::step::{Conv, Interpolation, Pad, Pool, Pooling, Resize};
-use super::{Scope, Shape, ShapeResult, checked_shape, concat_shapes, forms};
+use super::{Scope, Shape, ShapeResult, checked_shape, concat_shapes, reshaping};
 
 /// A convolution's parameters along one dimension.
 struct ConvAxis {
@@ -149,7 +149,7 @@ pub(super) fn resize(step: &Resize, scope: &Scope<'_>) -> ShapeResult {
 }
 
 pub(super) fn pad(step: &Pad, scope: &Scope<'_>) -> ShapeResult {
-    forms::check_finite("number", &[step.number])?;
+    reshaping::check_finite("number", &[step.number])?;
     let mut shape = scope.shape(step.x)?.to_vec();
     let pairs = step.by.chunks_exact(2);
     if !pairs.remainder().is_empty() || pairs.len() > shape.len() {

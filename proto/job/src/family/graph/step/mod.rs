@@ -5,7 +5,7 @@
 //! interact. `shapes` validates the steps.
 
 mod elementwise;
-mod forms;
+mod reshaping;
 mod products;
 mod windows;
 
@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use elementwise::*;
-pub use forms::*;
+pub use reshaping::*;
 pub use products::*;
 pub use windows::*;
 
