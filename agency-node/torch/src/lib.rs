@@ -61,7 +61,7 @@ pub fn trainer(
         ModelSpec::Mlp(_) => Box::new(ReferenceTrainer::new(model, inputs, outputs)),
         ModelSpec::Cox(model) => Box::new(CoxTrainer::new(model, inputs)?),
         ModelSpec::Trees(_) | ModelSpec::Transformers(_) | ModelSpec::None => {
-            return Err(TrainerError::Unsupported { trainer: NAME, what: "train anything" });
+            return Err(TrainerError::Unsupported { trainer: NAME, what: "compute gradients" });
         }
     })
 }

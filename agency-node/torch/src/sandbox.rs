@@ -90,9 +90,9 @@ fn filter_calls_with(
         apply(&filter).map_err(|e| format!("cannot apply the system call filter: {e}"))
     });
     let files = match (lock.is_enforced, lock.allows_gpu) {
-        (true, false) => "no files but base models",
-        (true, true) => "no files but base models, libraries and the GPU",
-        (false, _) => "its user's full file access",
+        (true, false) => "file access limited to base models",
+        (true, true) => "file access limited to base models, libraries and the GPU",
+        (false, _) => "unrestricted file access",
     };
     match filter_result {
         Ok(()) => Ok(format!("no network, no other programs, {files}")),
@@ -168,7 +168,7 @@ mod tests {
         let (description, allowed, denied) = sandboxed_thread.join().unwrap();
         assert_eq!(allowed, [Ok(()); 2]);
         assert!(description.contains("no network"), "{description}");
-        if description.contains("no files") {
+        if description.contains("file access limited to") {
             assert_eq!(denied, [Err(PermissionDenied); 6]);
         } else {
             println!("skipped: this kernel has no Landlock");

@@ -85,7 +85,7 @@ impl Shard {
             (file.metadata().map_err(|e| refuse(e.to_string()))?.len(), header.data_len());
         if file_bytes != 8 + length + data_bytes as u64 {
             return Err(not_safetensors(format!(
-                "it has {file_bytes} bytes, but its header declares {data_bytes} bytes of tensor data"
+                "the file has {file_bytes} bytes, but its header declares {data_bytes} bytes of tensor data"
             )));
         }
         Ok(Self { path: path.to_owned(), file, start: 8 + length, header })
@@ -173,8 +173,8 @@ fn candidate_names(name: &str, kind: EncoderKind) -> Vec<String> {
 fn missing_tensor_message(wanted: &str, names: &[&str]) -> String {
     let distance = |name: &str| name_distance(wanted, strip_model_prefix(name));
     match names.iter().copied().min_by_key(|&name| (distance(name), name)) {
-        Some(nearest) => format!("has no tensor {wanted}; the nearest name in it is {nearest}"),
-        None => format!("has no tensor {wanted}, nor any other"),
+        Some(nearest) => format!("has no tensor {wanted}; the most similar tensor name is {nearest}"),
+        None => format!("has no tensor {wanted}; the file contains no tensors"),
     }
 }
 
@@ -224,10 +224,10 @@ mod tests {
             let error = error_message(&bytes);
             assert!(error.contains("not a safetensors file"), "{error}");
         }
-        assert!(error_message(&header(2, "{}")).contains("has no tensor a, nor any other"));
+        assert!(error_message(&header(2, "{}")).contains("has no tensor a; the file contains no tensors"));
         let view = TensorView::new(Dtype::F32, vec![1], &[0; 4]).unwrap();
         let named = safetensors::serialize([("\u{1b}[2Jb", view)], None).unwrap();
         let error = error_message(&named);
-        assert!(error.contains("the nearest name") && !error.contains(char::is_control), "{error}");
+        assert!(error.contains("the most similar tensor name") && !error.contains(char::is_control), "{error}");
     }
 }

@@ -107,7 +107,7 @@ impl FromStr for Device {
             "auto" => Ok(Self::Auto),
             "cpu" => Ok(Self::Cpu),
             "cuda" => Ok(Self::Cuda),
-            _ => Err(format!("{name:?} is not a device: auto, cpu or cuda")),
+            _ => Err(format!("{name:?} is not a device: use auto, cpu or cuda")),
         }
     }
 }
@@ -120,7 +120,7 @@ impl FromStr for Precision {
             "full" => Ok(Self::Full),
             "mixed" => Ok(Self::Mixed),
             "4bit" => Ok(Self::FourBit),
-            _ => Err(format!("{name:?} is not a precision: full, mixed or 4bit")),
+            _ => Err(format!("{name:?} is not a precision: use full, mixed or 4bit")),
         }
     }
 }

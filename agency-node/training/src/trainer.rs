@@ -350,7 +350,7 @@ impl ClippedSum {
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum TrainerError {
     /// The parameter vector has the wrong length for the model.
-    #[error("trainer: {found} parameters given, this model has {expected}")]
+    #[error("trainer: {found} parameters given, but this model has {expected}")]
     ParameterLength {
         /// Parameters of the model.
         expected: usize,
@@ -358,7 +358,7 @@ pub enum TrainerError {
         found: usize,
     },
     /// The row width differs from the model's input width.
-    #[error("trainer: rows of {found} inputs given, this model takes {expected}")]
+    #[error("trainer: each row has {found} inputs, but this model takes {expected}")]
     FeatureWidth {
         /// Inputs of the model.
         expected: usize,

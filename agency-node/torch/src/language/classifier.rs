@@ -54,7 +54,7 @@ impl ClassifierTrainer {
         assets: &Assets,
     ) -> Result<Self, TrainerError> {
         if model.masking.is_some() {
-            let what = "train as a classifier of texts";
+            let what = "train a text classifier";
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         }
         let mut parameters = compute::empty_parameters();

@@ -33,7 +33,7 @@ impl MaskedTrainer {
     /// fails.
     pub fn new(model: &Encoder, inputs: usize) -> Result<Self, TrainerError> {
         let Some(mask_rate) = model.masking else {
-            let what = "learn masked tokens";
+            let what = "run masked language modelling";
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         };
         let options = options(model);

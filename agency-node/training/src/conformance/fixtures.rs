@@ -132,9 +132,9 @@ impl Case {
         clip: f64,
     ) -> ClippedSum {
         let batch = Batch::with_units(records.batch().rows(), &records.labels, lengths);
-        let batch = batch.expect("units that cover the rows");
+        let batch = batch.expect("the privacy units should cover all rows");
         let sum = self.trainer.clipped_gradient_sum(&self.parameters, &batch, clip);
-        sum.expect("a valid call")
+        sum.expect("the trainer should accept valid input")
     }
 
     /// Number of predicted values per row.
@@ -231,21 +231,21 @@ impl Case {
 
     pub(super) fn clipped_sum(&mut self, records: &Records, clip: f64) -> Vec<f64> {
         let sum = self.trainer.clipped_gradient_sum(&self.parameters, &records.batch(), clip);
-        sum.expect("a valid call").sum
+        sum.expect("the trainer should accept valid input").sum
     }
 
     pub(super) fn unclipped_sum(&mut self, records: &Records) -> Vec<f64> {
         let sum = self.trainer.gradient_sum(&self.parameters, &records.batch());
-        sum.expect("a valid call")
+        sum.expect("the trainer should accept valid input")
     }
 
     /// Probabilities, or the mean squared error of each row if the model predicts values of the row itself.
     pub(super) fn predict(&mut self, records: &Records) -> Vec<f32> {
         let rows = records.batch().rows();
         if !self.predicts_row_values() {
-            return self.trainer.predict(&self.parameters, rows).expect("a valid call");
+            return self.trainer.predict(&self.parameters, rows).expect("the trainer should accept valid input");
         }
-        let losses = self.trainer.window_losses(&self.parameters, rows).expect("a valid call");
+        let losses = self.trainer.window_losses(&self.parameters, rows).expect("the trainer should accept valid input");
         losses.iter().map(|loss| (loss.nats / loss.tokens as f64) as f32).collect()
     }
 
@@ -270,8 +270,8 @@ impl Records {
     }
 
     pub(super) fn batch(&self) -> Batch<'_> {
-        let rows = Rows::new(&self.values, self.width).expect("whole rows");
-        Batch::new(rows, &self.labels).expect("one label per row")
+        let rows = Rows::new(&self.values, self.width).expect("the values should form whole rows");
+        Batch::new(rows, &self.labels).expect("every row should have one label")
     }
 
     pub(super) fn row(&self, i: usize) -> &[f32] {

@@ -29,11 +29,11 @@ pub(super) fn no_contribution_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
                 let gradient_norm = norm(&case.clipped_sum(&records.select([i]), clip));
                 assert!(
                     gradient_norm <= clip * (1.0 + NORM_SLACK),
-                    "a record contributed {gradient_norm} under the clip norm {clip}"
+                    "a record contributed a gradient of norm {gradient_norm}, which exceeds the clip norm {clip}"
                 );
             }
             let bound = records.len() as f64 * clip * (1.0 + float_error(records.len()));
-            assert!(norm(&case.clipped_sum(&records, clip)) <= bound, "a batch exceeded its bound");
+            assert!(norm(&case.clipped_sum(&records, clip)) <= bound, "the norm of a batch's sum exceeds the bound that clipping implies");
         }
     }
 }
@@ -49,7 +49,7 @@ pub(super) fn one_record_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteCo
                 let rest = records.select((0..records.len()).filter(|i| *i != removed));
                 let change = distance(&full_sum, &case.clipped_sum(&rest, clip));
                 let bound = clip * (1.0 + NORM_SLACK) * (1.0 + float_error(records.len()));
-                assert!(change <= bound, "record {removed} moved the sum by {change}, clip {clip}");
+                assert!(change <= bound, "record {removed} moved the sum by {change}, but the clip norm is {clip}");
             }
         }
     }
@@ -126,7 +126,7 @@ pub(super) fn non_finite_records_contribute_exact_zeros(config: &SuiteConfig<'_>
             records.set_label(21, f32::NAN);
             let parameters = &case.parameters;
             let total = case.trainer.clipped_gradient_sum(parameters, &records.batch(), 0.5);
-            let total = total.expect("a valid call");
+            let total = total.expect("non-finite values should not cause an error with clipping");
             assert_eq!(total.non_finite, 2, "non-finite records must be counted, but not padding");
             assert!(total.sum == expected, "non-finite records must contribute exact zeros");
             let unclipped = case.trainer.gradient_sum(parameters, &records.batch());
@@ -138,7 +138,7 @@ pub(super) fn non_finite_records_contribute_exact_zeros(config: &SuiteConfig<'_>
         }
         case.parameters[0] = f32::NAN;
         let total = case.trainer.clipped_gradient_sum(&case.parameters, &good.batch(), 0.5);
-        let total = total.expect("a valid call");
+        let total = total.expect("non-finite values should not cause an error with clipping");
         assert_eq!(
             total.non_finite,
             good.len(),

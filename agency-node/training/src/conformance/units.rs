@@ -95,7 +95,7 @@ pub(super) fn no_unit_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
             let found = norm(&case.clipped_units(&records, &[length as u32], clip).sum);
             assert!(
                 found <= clip * (1.0 + NORM_SLACK),
-                "a unit of {length} records contributed {found} under the clip norm {clip}"
+                "a unit of {length} records contributed a gradient of norm {found}, but the clip norm is {clip}"
             );
         }
     }
@@ -118,7 +118,7 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
                 let change = distance(&all, &case.clipped_units(&rest, &others, clip).sum);
                 let eta = unit_float_error(lengths.len(), records.len());
                 let bound = clip * (1.0 + NORM_SLACK) * (1.0 + eta);
-                assert!(change <= bound, "unit {removed} moved the sum by {change}, clip {clip}");
+                assert!(change <= bound, "unit {removed} moved the sum by {change}, but the clip norm is {clip}");
             }
         }
     }
@@ -209,7 +209,7 @@ pub(super) fn one_record_units_match_plain_records(config: &SuiteConfig<'_>) {
         assert!(error <= tolerance, "units of one record are off by {error}");
         let batch = crate::Batch::with_units(records.batch().rows(), &records.labels, &units);
         let unclipped = case.trainer.gradient_sum(&case.parameters, &batch.expect("units"));
-        assert!(unclipped.expect("a valid call") == case.unclipped_sum(&records));
+        assert!(unclipped.expect("the trainer should accept valid input") == case.unclipped_sum(&records));
     }
 }
 

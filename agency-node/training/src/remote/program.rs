@@ -190,7 +190,7 @@ impl Process {
             let hung = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
             let status = state.connection.take().and_then(Connection::terminate);
             let reason = if hung {
-                format!("gave no answer within {} s", self.program.timeout.as_secs())
+                format!("did not respond within {} s", self.program.timeout.as_secs())
             } else {
                 describe_failure(status, &error)
             };
@@ -353,8 +353,8 @@ fn describe_failure(status: Option<ExitStatus>, error: &io::Error) -> String {
     use ErrorKind::{BrokenPipe, ConnectionReset, TimedOut, UnexpectedEof, WouldBlock};
     match error.kind() {
         BrokenPipe | ConnectionReset | UnexpectedEof => {}
-        TimedOut | WouldBlock => return "gave no answer in time".into(),
-        _ => return format!("gave an invalid answer: {error}"),
+        TimedOut | WouldBlock => return "did not respond in time".into(),
+        _ => return format!("sent an invalid response: {error}"),
     }
     match status.map(|status| (status.signal(), status.code())) {
         Some((Some(9), _)) => {
@@ -367,8 +367,8 @@ fn describe_failure(status: Option<ExitStatus>, error: &io::Error) -> String {
              job, or give this machine more memory"
                 .into()
         }
-        Some((Some(signal), _)) => format!("died of signal {signal}"),
-        Some((_, Some(code))) => format!("ended with status {code}"),
+        Some((Some(signal), _)) => format!("was terminated by signal {signal}"),
+        Some((_, Some(code))) => format!("exited with status {code}"),
         _ => format!("disconnected: {error}"),
     }
 }

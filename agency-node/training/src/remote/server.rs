@@ -182,7 +182,7 @@ impl Arguments {
             Method::Usage => {
                 return Err(TrainerError::Unsupported {
                     trainer: trainer.name(),
-                    what: "report memory",
+                    what: "report memory use",
                 });
             }
             Method::Predict => f32_response(trainer.predict(parameters, rows)?),

@@ -146,8 +146,7 @@ pub fn make_trainer(
         TrainedBy::Libtorch if kind == TrainerKind::Reference => {
             let family = model.family().name();
             Err(format!(
-                "the reference trainer does not support the model family {family:?}: that needs {PROGRAM}, which \
-                 `trainer = \"auto\"` or `--trainer auto` allows"
+                "the reference trainer does not support the model family {family:?}, which needs {PROGRAM}: set `trainer = \"auto\"` or use `--trainer auto`"
             ))
         }
         TrainedBy::Images(_) | TrainedBy::Texts(_) | TrainedBy::Libtorch => {
@@ -155,7 +154,7 @@ pub fn make_trainer(
             Ok(Box::new(trainer.map_err(|e| e.to_string())?))
         }
         TrainedBy::Transformers => Err(format!(
-            "this model needs {TRANSFORMERS_PROGRAM}, which `trainer = \"auto\"` or `--trainer auto` allows"
+            "this model needs {TRANSFORMERS_PROGRAM}: set `trainer = \"auto\"` or use `--trainer auto`"
         )),
         TrainedBy::NoTrainer => Err("there is no model to train".to_owned()),
     }

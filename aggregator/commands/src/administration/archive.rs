@@ -65,7 +65,7 @@ impl Archive {
             if !successors.is_empty() {
                 let successors = successors.join(", ");
                 eprintln!(
-                    "{id} is not archived: its model is the starting point of {successors}, which must be archived first"
+                    "cannot archive job {id}: its model is the starting point of {successors}, which must be archived first"
                 );
                 failed += usize::from(self.older_than.is_none());
                 continue;
@@ -73,7 +73,7 @@ impl Archive {
             match self.archive_one(&store, &job, &actor).await {
                 Ok(()) => drop(archived.insert(id)),
                 Err(error) => {
-                    eprintln!("{id} is not archived: {error:#}");
+                    eprintln!("cannot archive job {id}: {error:#}");
                     failed += 1;
                 }
             }
@@ -139,7 +139,7 @@ impl Unarchive {
         let job = job_names::resolve_job(&View::unrestricted(&store), &self.job).await?;
         archive::unarchive(&store, &job, self.from.as_deref(), &actor).await?;
         store.close().await;
-        println!("job {} is restored from the archive", job.id);
+        println!("job {} has been restored from the archive", job.id);
         Ok(())
     }
 }

@@ -118,8 +118,7 @@ fn verify(file: &Path) -> anyhow::Result<()> {
     if let Some((newest, bases)) = chain.split_last() {
         for base in bases.iter().filter(|base| !base.is_in_same_folder(newest)) {
             eprintln!(
-                "warning: the base {} is outside the folder of {}. That folder alone cannot be restored: copy the \
-                 base into it",
+                "warning: the base backup {} is outside the folder of {}. That folder alone cannot be restored: copy the base backup into it",
                 base.path.display(),
                 file.display()
             );
@@ -155,9 +154,9 @@ async fn restore(file: &Path, dir: &DataDirArg, keys: Option<PathBuf>) -> anyhow
     let agencies = store.agencies().await?;
     let (jobs, lost_objects) = (store.jobs().await?, store.lost_objects().await?);
     store.close().await;
-    println!("{} is restored to its state at the time of the backup", dir.path().display());
+    println!("{} has been restored to its state at the time of the backup", dir.path().display());
     println!(
-        "  made by version {} at {}, {} {}, {}",
+        "  made by version {} at {}; the backup contains {} {} and {}",
         contents.software,
         contents.date(),
         agencies.len(),
@@ -177,7 +176,7 @@ async fn restore(file: &Path, dir: &DataDirArg, keys: Option<PathBuf>) -> anyhow
     for job in jobs.iter().filter(|job| job.state == JobState::Training) {
         let status = JobStatus::from_job(&StoredJob::new(job.clone()));
         println!(
-            "  {} was at round {} of {}: it resumes unless its agencies are at a later round. In that case it waits, \
+            "  job {} was at round {} of {}: it resumes unless its agencies are at a later round. In that case it waits, \
              and keeps its slot at those agencies, until you restore a newer backup or cancel the job",
             job.id, status.round, status.rounds
         );

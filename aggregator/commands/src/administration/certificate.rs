@@ -100,7 +100,7 @@ fn format_certificate(entry: &Certificate, now: i64) -> String {
     let issuer = certificate.issuer.get(..16).unwrap_or(&certificate.issuer);
     let until = format_utc(certificate.ends_at);
     format!(
-        "{:<40} {state:<8} {:<24} until {until}  by {issuer}{renewal_note}",
+        "{:<40} {state:<8} {:<24} expires {until}  issued by {issuer}{renewal_note}",
         certificate.serial, certificate.member
     )
 }
@@ -114,7 +114,7 @@ impl Ca {
                 let next = authorities::rotate(&dir, &name, SystemTime::now())?;
                 let event = AuditEvent::AuthorityRotated { authority: next.to_string() };
                 Actor::local(&dir)?.log_event(&dir.store().await?, event).await?;
-                println!("authority {next} issues certificates from now on; both are trusted");
+                println!("authority {next} issues certificates from now on; both the old and the new authority are trusted");
                 println!(
                     "keep a copy of ca-next-key.pem with your secrets: from now on you need that file to restore a \
                      backup without keys"
@@ -167,13 +167,13 @@ async fn status(dir: &DataDir) -> anyhow::Result<()> {
         tributary_transport::pki::certificate::utc(ca.not_after())
     };
     let serving = authorities.serving();
-    println!("authority {}, until {}", serving.fingerprint(), format_expiry(serving));
+    println!("authority {}, valid until {}", serving.fingerprint(), format_expiry(serving));
     let Some(next) = authorities.next() else {
         println_hint!("no rotation is in progress; `aggregator ca rotate` starts one");
         return Ok(());
     };
     println!(
-        "next authority {}, until {}; it issues new certificates",
+        "next authority {}, valid until {}; it issues new certificates",
         next.fingerprint(),
         format_expiry(next)
     );

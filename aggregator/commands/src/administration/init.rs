@@ -59,7 +59,7 @@ impl Init {
         let keys = self.keys.as_deref().map(read_keys).transpose()?;
         ensure!(
             keys.is_none() || config.cluster.is_some(),
-            "--keys is for a process of a cluster: give --cluster-address, or settings with a section [cluster]"
+            "--keys applies only to a cluster: give --cluster-address, or a settings file with a [cluster] section"
         );
         let dir = match (DataDir::open(&self.data_dir), keys) {
             (Err(_), None) => return self.create(&text).await,
@@ -73,7 +73,7 @@ impl Init {
             (Ok(dir), _) => dir,
         };
         tributary_files::save(&dir.config_file(), text.as_bytes(), false)?;
-        println!("set up already; using the settings in {}", file.display());
+        println!("the aggregator is set up already; using the settings in {}", file.display());
         Ok(())
     }
 

@@ -196,7 +196,7 @@ impl Overview {
         let table = Table::new_text("Processes", ["process", "since", "version", "jobs"]);
         let all: Vec<Process> = self.processes.iter().map(|(process, _)| process.clone()).collect();
         section
-            .paragraph(format!("{} processes on the database", all.len()))
+            .paragraph(format!("{} {} using the database", all.len(), if all.len() == 1 { "process" } else { "processes" }))
             .table(table.rows(self.processes.iter().map(row)))
             .warn(cluster_warnings(&all))
     }
@@ -252,10 +252,10 @@ impl Overview {
                     .store
                     .database
                     .as_ref()
-                    .map(|_| format!("state in {}", self.store_locations.0)),
+                    .map(|_| format!("state stored in {}", self.store_locations.0)),
             )
             .paragraphs(
-                self.store_locations.1.as_ref().map(|place| format!("models and sums in {place}")),
+                self.store_locations.1.as_ref().map(|place| format!("models and sums stored in {place}")),
             )
             .paragraph(format!("signing key {key}"))
             .paragraphs(release_key.map(|key| format!("release key {key}")));
@@ -276,7 +276,7 @@ impl Overview {
             .warn(store::describe_lost_objects(&self.lost_objects).take(MAX_FINISHED_JOBS))
             .paragraphs(
                 (omitted_count > 0)
-                    .then(|| format!("{omitted_count} earlier jobs: `aggregator job list`")),
+                    .then(|| format!("earlier jobs not shown: {omitted_count}; see `aggregator job list`")),
             );
         let finished = self.jobs.iter().filter(is_finished);
         let shown = finished.chain(self.jobs.iter().filter(|job| !is_finished(job)));
@@ -289,8 +289,7 @@ impl Overview {
     /// Builds the section on enrolled and connected agencies.
     fn agencies_section(&self) -> Section {
         let enrolled = || self.agencies.iter().filter(|a| a.revoked_at.is_none());
-        let section =
-            Section::new("Agencies").paragraph(format!("{} agencies enrolled", enrolled().count()));
+        let format_agencies = |count: usize| format!("{count} {}", if count == 1 { "agency" } else { "agencies" }); let section = Section::new("Agencies").paragraph(format!("{} enrolled", format_agencies(enrolled().count())));
         if !self.is_service_running() {
             return section;
         }
@@ -306,7 +305,7 @@ impl Overview {
         };
         let missing: Vec<String> = enrolled().filter(is_missing).map(describe).collect();
         section
-            .paragraph(format!("{} agencies connected", self.connected.len()))
+            .paragraph(format!("{} connected", format_agencies(self.connected.len())))
             .table(sessions.rows(self.connected.iter().map(row)))
             .paragraphs(
                 (!missing.is_empty()).then(|| format!("not connected: {}", missing.join(", "))),
@@ -373,7 +372,7 @@ mod tests {
         for expected in [
             "aggregator at 127.0.0.1:7443: serving\n",
             "running since 1970-01-01T00:00:00Z as process 7",
-            "signing key KEY\n\nAGENCIES\n  2 agencies enrolled\n  1 agencies connected\n",
+            "signing key KEY\n\nAGENCIES\n  2 agencies enrolled\n  1 agency connected\n",
             "nih     1970-01-01T00:01:00Z  0.1.0\n",
             "not connected: nasa\n\nJOBS\n  no job is running\n",
         ] {

@@ -99,7 +99,7 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
     source.close().await;
     let (copied, source_name) = copied?;
     println!("copied to {}", copied.database);
-    println!("  {} rows of {} tables", copied.rows, copied.tables);
+    println!("  {} rows in {} tables", copied.rows, copied.tables);
     let location =
         copied.objects.as_ref().map(|location| format!(", in {location}")).unwrap_or_default();
     println!("  {} models and sums, {} bytes{location}", copied.values, copied.bytes);
@@ -136,7 +136,7 @@ async fn check(dir: &DataDir) -> anyhow::Result<()> {
     store.close().await;
     let location = store.objects_location();
     match &location {
-        Some(location) => println!("{} read in {location}", format_count(count, "object")),
+        Some(location) => println!("{} read from {location}", format_count(count, "object")),
         None => println!("the state has no object store"),
     }
     for object in &lost {
@@ -147,8 +147,8 @@ async fn check(dir: &DataDir) -> anyhow::Result<()> {
         return Ok(());
     }
     let mut message = match lost.len() {
-        1 => "1 object is lost. Restore it under this name".to_owned(),
-        count => format!("{count} objects are lost. Restore them under these names"),
+        1 => "1 object is lost. Restore it under the name above".to_owned(),
+        count => format!("{count} objects are lost. Restore them under the names above"),
     };
     message += &format!(
         " into {}, from an earlier version or a copy of the object store. Otherwise:",
@@ -220,7 +220,7 @@ async fn reopen(dir: &DataDir) -> anyhow::Result<()> {
     let actor = Actor::local(dir)?;
     match dir.reopen_state().await? {
         Some(copy) => {
-            println!("the state is in use again, as it was when it was copied");
+            println!("the original state is active again, with its contents from the time of the copy");
             println!(
                 "next: delete the copy, {copy}, and repeat any revocations that were made in the copy"
             );

@@ -181,7 +181,7 @@ impl PretrainedDecoder {
         if first + length > i64::from(self.network.positions) {
             let (total_length, limit) = (first + length, self.network.positions);
             let message = format!(
-                "the text has {total_length} tokens, but the base model reads at most {limit}"
+                "the text has {total_length} tokens, but the base model accepts at most {limit}"
             );
             return Err(PerSampleError::Examples(message));
         }

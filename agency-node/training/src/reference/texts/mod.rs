@@ -45,7 +45,7 @@ pub fn text_trainer(
 ) -> Result<Box<dyn Trainer>, TrainerError> {
     let model_error = |message| TrainerError::Backend { trainer: NAME, message };
     let (Some(hash), Some(lora), None) = (&model.base, &model.lora, model.masking) else {
-        let what = "train an encoder without a base";
+        let what = "train an encoder without a base model";
         return Err(TrainerError::Unsupported { trainer: NAME, what });
     };
     // The context length and position count may come from an exported model's description, which has not been
@@ -53,7 +53,7 @@ pub fn text_trainer(
     if context > model.positions as usize {
         let positions = model.positions;
         return Err(model_error(format!(
-            "texts of {context} tokens; the model has {positions} positions"
+            "the context length is {context} tokens, but the model has only {positions} positions"
         )));
     }
     let path = assets.find("base model", hash).map_err(|e| model_error(e.to_string()))?;

@@ -40,7 +40,7 @@ impl CoxTrainer {
         match Intervals::new(&model.intervals) {
             Some(intervals) => Ok(Self { intervals, inputs }),
             None => {
-                let what = "learn survival times";
+                let what = "train on survival data";
                 Err(TrainerError::Unsupported { trainer: NAME, what })
             }
         }

@@ -42,7 +42,7 @@ impl DoctorContext<'_> {
                     .with_subject(&member);
             } else {
                 let message =
-                    format!("{member} is invited until {until}, and has to set up its node");
+                    format!("{member} has to set up its node; the invitation expires at {until}");
                 report
                     .problem(
                         "invitation",
@@ -77,7 +77,7 @@ impl DoctorContext<'_> {
         }
         if agencies.len() < MIN_AGENCIES {
             let message = format!(
-                "a job needs {MIN_AGENCIES} agencies, and the federation has {}",
+                "a job needs at least {MIN_AGENCIES} agencies, but the federation has {}",
                 agencies.len()
             );
             report.problem("too-few-agencies", message, self.command("invite AGENCY..."));
@@ -120,7 +120,7 @@ fn check_offers(report: &mut Report, offered: &[OfferedDataset], agencies: usize
         })
     {
         let message = format!(
-            "only {} offer {dataset}, and a job needs {MIN_AGENCIES} agencies with a dataset of the same name",
+            "the dataset {dataset} is offered only by {}, but a job needs at least {MIN_AGENCIES} agencies with a dataset of the same name",
             offering_agencies.join(" and ")
         );
         let fix = format!("agency-node dataset add {dataset} --path FILE");
