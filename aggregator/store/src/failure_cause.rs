@@ -52,13 +52,13 @@ impl FailureCause {
     /// Returns the operator's remedy for an SQLite database. "Its" in the text refers to the database.
     pub(crate) fn advice(self) -> &'static str {
         match self {
-            Self::Full => "Free disk space on its volume",
+            Self::Full => "Free disk space on the database's volume",
             Self::ReadOnly => {
-                "Make its folder writable: mount the file system for writing, or fix the permissions. Under systemd the unit \
+                "Make the database's folder writable: mount the file system for writing, or fix the permissions. Under systemd the unit \
                  has to allow it with `ReadWritePaths=`"
             }
             Self::Io => {
-                "Free disk space on its volume, or check the disk: the system log has details"
+                "Free disk space on the database's volume, or check the disk: the system log has details"
             }
             Self::Busy => "Stop the program that locks the file, such as a copy or a query",
             Self::Damaged => {
@@ -72,14 +72,14 @@ impl FailureCause {
     /// Returns the operator's remedy for a PostgreSQL database.
     pub(crate) fn advice_for_server(self) -> &'static str {
         match self {
-            Self::Full => "Free disk space on its server",
+            Self::Full => "Free disk space on the database server",
             Self::ReadOnly => {
                 "Point `database` under [store] at the primary server, or promote this standby server"
             }
-            Self::Io => "Check the disks of its server, whose log has details",
-            Self::Busy => "Look in pg_stat_activity for what holds its locks or connections",
+            Self::Io => "Check the disks of the database server, whose log has details",
+            Self::Busy => "Look in pg_stat_activity for the sessions that hold locks or connections",
             Self::Unreachable => {
-                "Start its server, or check the network and `database` under [store]"
+                "Start the database server, or check the network and `database` under [store]"
             }
             Self::Refused => {
                 "Check `database`, `password_file`, `ca` and `client_cert` under [store], and that the user owns the database"

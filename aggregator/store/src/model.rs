@@ -216,10 +216,10 @@ pub enum TokenRefusal {
     #[error("the token has expired; ask the operator for a new one")]
     Expired,
     /// Another agency has that signing key.
-    #[error("the signing key belongs to another agency; make a new key")]
+    #[error("the signing key belongs to another agency; generate a new key")]
     KeyTaken,
     /// A certificate was already issued for this key.
-    #[error("the key of the certificate request has been used before; make a new key")]
+    #[error("the key of the certificate request has been used before; generate a new key")]
     KeyUsed,
 }
 
@@ -233,7 +233,7 @@ pub enum CertificateRefusal {
     #[error("the certificate is revoked; ask the operator for a new token")]
     Revoked,
     /// A certificate was already issued for this key.
-    #[error("the key of the certificate request has been used before; make a new key")]
+    #[error("the key of the certificate request has been used before; generate a new key")]
     KeyUsed,
     /// The member has the maximum number of valid certificates.
     #[error(
@@ -317,7 +317,7 @@ pub enum StoreError {
     },
     /// A referenced object is missing or changed. Jobs that need it wait until it is restored.
     #[error(
-        "object {object} {fault}. It is not used: restore it from an earlier version or a copy of the object store. \
+        "object {object} {fault}. The object cannot be used: restore it from an earlier version or a copy of the object store. \
          `aggregator store check` lists all lost objects"
     )]
     BadObject {

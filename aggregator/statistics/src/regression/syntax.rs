@@ -177,7 +177,7 @@ impl Parser {
             Token::Symbol(symbol) => symbol.to_owned(),
             Token::Operand(Node::Name(name)) => format!("{name:?}"),
             Token::Operand(_) => "a value".to_owned(),
-            Token::End => "the end".to_owned(),
+            Token::End => "the end of the formula".to_owned(),
         };
         error_at(position, format!("expected {expected}, but found {found}"))
     }
@@ -204,7 +204,7 @@ impl Parser {
     fn operand(&mut self, depth: usize) -> Result<Expression> {
         let (position, token) = self.peek(0);
         if depth > MAX_NESTING {
-            return Err(error_at(position, "it is nested too deeply"));
+            return Err(error_at(position, "the expression is nested too deeply"));
         }
         if self.accept("(") {
             let inner = self.expression(0, depth + 1)?;

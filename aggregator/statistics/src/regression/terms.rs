@@ -129,7 +129,7 @@ impl Expansion<'_> {
                 };
                 if self.exposure.replace(inputs::resolve_quantity(exposure, self.schema)?).is_some()
                 {
-                    return Err(last_term.error("there is an offset already"));
+                    return Err(last_term.error("only one offset is allowed"));
                 }
             }
             _ if sign == "-" => {
@@ -137,7 +137,7 @@ impl Expansion<'_> {
                 let count = effects.len();
                 effects.retain(|effect| !removed.contains(effect));
                 if effects.len() == count {
-                    return Err(last_term.error("this is subtracted, but it is not in the model; put names with a hyphen in `backquotes`"));
+                    return Err(last_term.error("the subtracted term is not in the model; put names with a hyphen in `backquotes`"));
                 }
                 self.summands.retain(|input| !removed.contains(&vec![*input]));
             }

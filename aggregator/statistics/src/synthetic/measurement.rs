@@ -120,7 +120,7 @@ impl Measurement {
         let mut bytes = Vec::new();
         std::fs::File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
         let measurement: Self = serde_json::from_slice(&bytes)
-            .context("this is not a TABLE.measurement.json that `synthesize` has written")?;
+            .context("the file is not a TABLE.measurement.json written by `synthesize`")?;
         ensure!(
             measurement.format == FORMAT,
             "the file has format {}, which needs a newer version of Tributary",
@@ -169,7 +169,7 @@ impl Measurement {
             && person_sizes.iter().all(|size| is_valid_magnitude(*size));
         ensure!(
             are_columns_valid && are_tables_valid && are_totals_valid && !self.agencies.is_empty(),
-            "the measurement is damaged: its columns, counts and agencies do not fit together. Run the command that made it again"
+            "the measurement is damaged: its columns, counts and agencies are inconsistent. Rerun the command that created the measurement"
         );
         Ok(())
     }

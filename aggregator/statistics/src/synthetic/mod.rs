@@ -73,7 +73,7 @@ impl Request for SynthesizeArgs {
     fn columns(&self) -> anyhow::Result<Option<Vec<String>>> {
         ensure!(
             self.columns.iter().all(|name| !name.trim().is_empty()),
-            "--columns has an empty name: write it as a,b,c"
+            "--columns has an empty name: list the columns as a,b,c"
         );
         let mut names: Vec<String> =
             self.columns.iter().chain(&self.target).map(|name| name.trim().to_owned()).collect();
@@ -128,7 +128,7 @@ impl Request for SynthesizeArgs {
         let measurement = Measurement::load(path)
             .with_context(|| format!("--from-measurement {}", path.display()))?;
         if let Some(table) = self.table.as_ref().filter(|table| **table != measurement.table) {
-            bail!("{} measures the table {:?}, not {table:?}", path.display(), measurement.table);
+            bail!("{} is a measurement of the table {:?}, not {table:?}", path.display(), measurement.table);
         }
         self.write(&measurement, None).map(Some)
     }

@@ -50,7 +50,7 @@ impl BackupIndex {
         if audit_log_length == self.own_record.0 && expected.eq(found) {
             return Ok(());
         }
-        Err(StoreError::Corrupt("the incremental backup: it does not fit its base"))
+        Err(StoreError::Corrupt("the incremental backup, which does not match its base backup"))
     }
 }
 

@@ -88,11 +88,11 @@ impl Store {
         };
         let why = match self.mark_moved(&summary.database, &heads_before).await {
             Ok(true) => return Ok(summary),
-            Ok(false) => "it was changed while it was copied".to_owned(),
+            Ok(false) => "the database was changed while it was copied".to_owned(),
             Err(error) => error.to_string(),
         };
         Err(self.unsuitable(format!(
-            "it is not marked as moved ({why}). Delete the copy, {}, and copy again",
+            "the database is not marked as moved ({why}). Delete the copy, {}, and copy again",
             summary.database
         )))
     }
@@ -122,7 +122,7 @@ impl Store {
     ) -> Result<CopySummary, StoreError> {
         let database = path.display().to_string();
         if SQLITE_SUFFIXES.iter().any(|suffix| with_suffix(path, suffix).exists()) {
-            let problem = "it already exists, and nothing was changed. Move it away, with its -wal and -shm files";
+            let problem = "the file already exists, and nothing was changed. Move it elsewhere, together with its -wal and -shm files";
             return Err(StoreError::Unsuitable { database, problem: problem.to_owned() });
         }
         let partial = with_suffix(path, ".partial");
@@ -192,7 +192,7 @@ impl Store {
         for (table, contents) in tables.iter().zip(table_contents) {
             if hash_and_copy_table(table, &mut to, None).await? != contents {
                 let problem =
-                    format!("the table {} does not read back as it was written", table.name);
+                    format!("the table {} failed verification: the rows read back differ from the rows written", table.name);
                 return Err(to.unsuitable(&problem));
             }
             summary.rows += contents.rows;
@@ -204,7 +204,7 @@ impl Store {
         let mut source_tx = self.pool.begin_reading().await?;
         if log_heads(&mut source_tx).await? != target_heads {
             let problem =
-                "it was changed while it was copied: stop the service, and run no other command";
+                "the database was changed while it was copied: stop the service, and run no other command";
             return Err(StoreError::Unsuitable {
                 database: self.name(),
                 problem: problem.to_owned(),
@@ -236,7 +236,7 @@ impl Store {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         let problem = format!(
-            "it is in service: stop every `aggregator serve` on it first ({count} connected)"
+            "the database is in use: first stop every `aggregator serve` that uses it ({count} connected)"
         );
         Err(StoreError::Unsuitable { database: self.name(), problem })
     }
@@ -279,7 +279,7 @@ impl CopyEndpoint {
             let checkpoint = query_scalar::<bool>("PRAGMA wal_checkpoint(TRUNCATE)");
             let is_busy = checkpoint.fetch_one(&self.store.pool).await?;
             return if is_busy {
-                Err(StoreError::Corrupt("the copy that was made"))
+                Err(StoreError::Corrupt("the new copy of the database"))
             } else {
                 Ok(())
             };

@@ -41,7 +41,7 @@ impl Store {
         base: Option<&BackupIndex>,
     ) -> Result<BackupIndex, StoreError> {
         if path.exists() {
-            let (database, problem) = (path.display().to_string(), "it already exists");
+            let (database, problem) = (path.display().to_string(), "the file already exists");
             return Err(StoreError::Unsuitable { database, problem: problem.to_owned() });
         }
         let result = self.write_snapshot(path, base).await;
@@ -66,7 +66,7 @@ impl Store {
         let result = async {
             let tables = tables::including_pieces().await?;
             let jobs = tables.iter().find(|table| table.name == "job");
-            let jobs = jobs.ok_or(StoreError::Corrupt("the schema: it has no job table"))?;
+            let jobs = jobs.ok_or(StoreError::Corrupt("the schema: the job table is missing"))?;
             if !is_copied_by_sqlite {
                 schema::sqlite_migrator().run(&file).await?;
             }
@@ -89,7 +89,7 @@ impl Store {
             }
             to.commit().await?;
             if !database::is_intact(&file).await? {
-                return Err(StoreError::Corrupt("the copy that was made"));
+                return Err(StoreError::Corrupt("the new copy of the database"));
             }
             Ok(index)
         };

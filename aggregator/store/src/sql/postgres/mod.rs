@@ -87,7 +87,7 @@ impl Connections {
         test_connection.close().await.map_err(convert_error)?;
         if encoding != "UTF8" {
             let problem =
-                format!("its encoding is {encoding}; create a database with ENCODING 'UTF8'");
+                format!("the database encoding is {encoding}; create a database with ENCODING 'UTF8'");
             return Err(StoreError::Unsuitable { database: name.to_string(), problem });
         }
         let mut pool = PgPoolOptions::new()

@@ -50,7 +50,7 @@ impl Store {
                 None => "an object store".to_owned(),
             };
             return Err(self.unsuitable(format!(
-                "its models and sums are kept in {location}, but `objects` is not set. {REMEDY}"
+                "the database's models and sums are kept in {location}, but `objects` is not set. {REMEDY}"
             )));
         };
         let status = match recorded {
@@ -117,8 +117,7 @@ impl Store {
         let unbind = query("DELETE FROM object_store");
         let Some(objects) = &self.objects else {
             if !self.intact_objects().await?.is_empty() {
-                let problem = "it has models and sums in an object store: set `objects` under [store] to the place that \
-                     is to hold them, even an empty one. Nothing was changed";
+                let problem = "the database references models and sums in an object store: set `objects` under [store] to the new location, which may be empty. Nothing was changed";
                 return Err(self.unsuitable(problem.to_owned()));
             }
             return unbind.execute(&self.pool).await.map(drop);
@@ -242,6 +241,6 @@ pub(crate) async fn new_binding(objects: &Objects) -> Result<(String, Query), St
 }
 
 fn foreign_store_error(objects: &Objects, reason: &str) -> StoreError {
-    let problem = format!("it does not belong to this state: {reason}. {REMEDY}");
+    let problem = format!("the store does not belong to this state database: {reason}. {REMEDY}");
     StoreError::Objects { place: objects.display_location(), cause: FailureCause::Refused, problem }
 }

@@ -118,7 +118,7 @@ impl Store {
             } else {
                 StoreError::Objects {
                     // No location is configured, so these words take its place in the error message.
-                    place: "of this state".to_owned(),
+                    place: "of this state database".to_owned(),
                     cause: FailureCause::Refused,
                     problem:
                         "models and sums are stored there, but `objects` under [store] is not set"

@@ -24,7 +24,7 @@ pub(crate) type ObjectHash = [u8; 32];
 
 /// The fault descriptions of [`StoreError::BadObject`].
 pub(crate) const MISSING: &str = "is missing";
-pub(crate) const CHANGED: &str = "was changed: its SHA-256 is not its name";
+pub(crate) const CHANGED: &str = "was changed: its SHA-256 hash does not match its name";
 
 /// The content of a marker file, for an administrator who finds it. Only the file's name is checked.
 const MARKER_TEXT: &str = "This folder belongs to the state of a Tributary aggregator, which does not start without this file.\n";

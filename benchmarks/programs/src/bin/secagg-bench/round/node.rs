@@ -98,7 +98,7 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
     let endpoint = plan::endpoint(dir).context("the aggregator has not published its address")?;
     let channel = connect(&endpoint, &credentials, &options).await?;
     let (to_server, outgoing) = mpsc::channel::<NodeFrame>(QUEUE_CAPACITY);
-    to_server.send(hello().into()).await.context("no connection")?;
+    to_server.send(hello().into()).await.context("cannot send the hello message")?;
     let mut client = federation_client(channel);
     let mut incoming = client.session(ReceiverStream::new(outgoing)).await?.into_inner();
 

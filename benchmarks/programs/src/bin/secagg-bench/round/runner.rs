@@ -181,8 +181,8 @@ impl Runner {
     fn finish_round(&mut self, active_round: ActiveRound) -> Result<RoundMeasurement> {
         let round_s = active_round.began.elapsed().as_secs_f64();
         let round = self.context.round;
-        let quorum = active_round.certificate.context("no certificate")?;
-        let (sum, error) = active_round.sum_and_error.context("no sum")?;
+        let quorum = active_round.certificate.context("the round ended without a certificate")?;
+        let (sum, error) = active_round.sum_and_error.context("the round ended without a sum")?;
         self.context =
             RoundContext { round: round + 1, state: quorum.state_hash, previous: quorum.digest() };
         let (mut expected, mut nodes_cpu) = (Checksums::default(), CpuTime::default());
