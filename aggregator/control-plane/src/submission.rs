@@ -226,7 +226,7 @@ fn refusal_message(refusals: &[String]) -> String {
     if let [only] = refusals {
         return only.clone();
     }
-    let mut message = format!("the job is not submitted, for {} reasons:", refusals.len());
+    let mut message = format!("the job was not submitted, for {} reasons:", refusals.len());
     for refusal in refusals.iter().take(MAX_REFUSALS) {
         message += &format!("\n- {}", tributary_wire::Text::clipped(refusal));
     }
@@ -285,14 +285,13 @@ pub async fn check_queue_quota(store: &Store, submitter: &str) -> Result<(), Ope
 pub fn provisional_plan(spec: &JobSpec, continues_job: bool) -> Result<Plan, OperationError> {
     if spec.privacy.mode == PrivacyMode::Central {
         return Err(OperationError::Invalid(
-            "privacy.mode: \"central\" trusts the aggregator with every contribution and exists in \
-             simulations only; agencies are offered \"record\", \"person\", \"record-local\", \"silo\" \
+            "privacy.mode: \"central\" trusts the aggregator with every contribution and exists in simulations only; real federations support \"record\", \"person\", \"record-local\", \"silo\" \
              and \"none\""
                 .to_owned(),
         ));
     }
     Plan::expected(spec, &vec![PLACEHOLDER_RECORDS; spec.agencies.len()], continues_job)
-        .map_err(|e| OperationError::Invalid(format!("the job cannot run as it is: {e}")))
+        .map_err(|e| OperationError::Invalid(format!("the job cannot run with these settings: {e}")))
 }
 
 #[cfg(test)]

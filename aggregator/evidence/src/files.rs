@@ -54,7 +54,7 @@ impl RunDir {
         found.map(Self).ok_or_else(|| EvidenceError::Missing {
             path: dir.to_owned(),
             problem: format!(
-                "holds no run: {MANIFEST} is missing; give the folder that `aggregator job \
+                "is not a run directory: {MANIFEST} is missing; specify the directory that `aggregator job \
                  export` or `simulate run` wrote"
             ),
         })

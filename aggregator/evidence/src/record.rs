@@ -173,11 +173,11 @@ pub fn read_self_described(path: &Path) -> Result<JobLog, EvidenceError> {
     let refuse = |problem: String| EvidenceError::refused(path.display().to_string(), problem);
     let first = text.lines().next().ok_or_else(|| refuse("is empty".into()))?;
     let entry: Entry =
-        serde_json::from_str(first).map_err(|e| refuse(format!("line 1: not an entry: {e}")))?;
+        serde_json::from_str(first).map_err(|e| refuse(format!("line 1: invalid log entry: {e}")))?;
     let manifest = canonical_json(&entry.body).map_err(|e| refuse(e.to_string()))?;
     let key = entry.body.get("aggregator_key").and_then(serde_json::Value::as_str);
     let key = key.and_then(|text| VerifyingKey::from_hex(text).ok());
-    let key = key.ok_or_else(|| refuse("line 1: names no aggregator key".into()))?;
+    let key = key.ok_or_else(|| refuse("line 1: the aggregator key is missing or invalid".into()))?;
     read(path, &manifest, &key.0)
 }
 
@@ -234,7 +234,7 @@ impl JobLogReader {
             KIND_ROUND => {
                 let transcript = epoch.as_ref().map(|epoch| epoch.transcript.clone());
                 let transcript = transcript.ok_or_else(|| {
-                    format!("line {}: a round before any epoch", entry.sequence + 1)
+                    format!("line {}: a round precedes the first key epoch", entry.sequence + 1)
                 })?;
                 job_log.rounds.push(CertifiedRound { entry: parse_body(entry)?, transcript });
             }
@@ -249,7 +249,7 @@ impl JobLogReader {
             }
             KIND_END => job_log.end = Some(parse_body(entry)?),
             unknown_kind => {
-                return Err(format!("line {}: unknown kind {unknown_kind:?}", entry.sequence + 1));
+                return Err(format!("line {}: unknown entry kind {unknown_kind:?}", entry.sequence + 1));
             }
         }
         Ok(())
@@ -317,7 +317,7 @@ mod tests {
         assert!(error(&[]).contains("empty"));
         assert!(error(&[(KIND_MANIFEST, json!({"a": 2}))]).contains("another job"));
         assert!(error(&[end()]).contains("another job"));
-        assert!(error(&[manifest(), ("party", json!({}))]).contains("line 2: unknown kind"));
+        assert!(error(&[manifest(), ("party", json!({}))]).contains("line 2: unknown entry kind"));
         assert!(error(&[manifest(), end(), end()]).contains("line 3: an entry after the end"));
         let (kind, mut body) = end();
         body["extra"] = json!(1);
@@ -325,6 +325,6 @@ mod tests {
         let round = json!({"round": 0, "attempt": 0, "operation": "training", "cohort": [],
             "survivors": [], "dropped": [], "ctx": "", "sum_root": "", "state_hash": "",
             "certificate": "", "bytes_up": 0, "millis": 0});
-        assert!(error(&[manifest(), (KIND_ROUND, round)]).contains("before any epoch"));
+        assert!(error(&[manifest(), (KIND_ROUND, round)]).contains("precedes the first key epoch"));
     }
 }

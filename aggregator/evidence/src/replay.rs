@@ -209,7 +209,7 @@ impl RoundReplay<'_> {
         let certificate = certificate.map_err(|e| format!("certificate: {e}"))?;
         let (cohort, survivors) = self.members()?;
         if certificate.survivors != survivors {
-            return Err("the job log names different survivors from the certificate".into());
+            return Err("the job log and the certificate list different survivors".into());
         }
         let transcript = Digest::from_hex(&self.round.transcript).map_err(|e| e.to_string())?;
         let view = RoundView {
@@ -229,7 +229,7 @@ impl RoundReplay<'_> {
         }
         for (what, stated, certified) in [
             ("context", &entry.ctx, certificate.context),
-            ("root of the sum", &entry.sum_root, certificate.sum_root),
+            ("root hash of the sum", &entry.sum_root, certificate.sum_root),
             ("state hash", &entry.state_hash, certificate.state_hash),
         ] {
             if *stated != certified.to_string() {
@@ -247,7 +247,7 @@ impl RoundReplay<'_> {
         if !survivors.is_subset(&cohort)
             || self.node_set("dropped", &entry.dropped)? != cohort.difference(&survivors)
         {
-            return Err("cohort, survivors and dropped are inconsistent".into());
+            return Err("the cohort, survivors and dropouts are inconsistent".into());
         }
         if entry.attempt_kind == AttemptKind::WholeCohort && survivors != cohort {
             return Err(

@@ -28,7 +28,7 @@ pub fn sources(run: &RunDir, replay: &Replay) -> Result<Vec<SignedSource>, Evide
     let requires_all = requires_all && !replay.job_log.unmasked;
     match missing_from(&survivors(replay), &sources).first() {
         Some(agency) if requires_all => {
-            let problem = format!("{agency} took part, and its statement is missing");
+            let problem = format!("{agency} took part, but its source statement is missing");
             Err(EvidenceError::refused(SOURCES, problem))
         }
         _ => Ok(sources),

@@ -59,7 +59,7 @@ async fn admit(visitor: &Visitor, request: Request) -> Result<Request, ErrorPage
             Some(_) => ErrorPage::new(
                 StatusCode::FORBIDDEN,
                 "Access denied",
-                "Your role does not allow this page: ask an operator of the aggregator.",
+                "Your role does not allow access to this page: ask an operator of the aggregator.",
             ),
         });
     }

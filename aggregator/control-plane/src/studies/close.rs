@@ -24,7 +24,7 @@ pub async fn close(
     let short_hash = study.short_hash();
     if study.submitter != submitter && !is_operator(submitter) {
         let problem =
-            format!("study {short_hash} belongs to {}, who can close it", study.submitter);
+            format!("study {short_hash} belongs to {}: ask that user to close it", study.submitter);
         return Err(OperationError::Refused(problem));
     }
     if study.is_over {

@@ -90,11 +90,11 @@ pub async fn check_job(
     let mut notes = uncovered_column_notes(view, spec, &status).await?;
     if spec.card.as_ref().is_some_and(|card| card.name_agencies) {
         let why = "the model's documents name the agencies (`name_agencies`)";
-        notes.push(format!("note: {why}: the job waits for a data steward at each of them"));
+        notes.push(format!("note: {why}: the job waits for a data steward at each agency"));
     }
     if !missing.is_empty() {
         notes.push(format!(
-            "note: study {short_hash} is not approved at {}; `aggregator access status {short_hash}` says why",
+            "note: study {short_hash} is not approved at {}; `aggregator access status {short_hash}` shows the reasons",
             missing.join(", ")
         ));
     }

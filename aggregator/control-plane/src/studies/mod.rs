@@ -145,7 +145,7 @@ pub fn find_by_prefix<T>(
 ) -> Result<T, OperationError> {
     let wanted = hash.trim().to_ascii_lowercase();
     if wanted.len() < MIN_HASH_DIGITS {
-        let problem = format!("a study is named by at least {MIN_HASH_DIGITS} digits of its hash");
+        let problem = format!("a study must be identified by at least {MIN_HASH_DIGITS} digits of its hash");
         return Err(OperationError::Invalid(problem));
     }
     let mut found = all.into_iter().filter(|one| hash_of(one).starts_with(&wanted));
@@ -153,7 +153,7 @@ pub fn find_by_prefix<T>(
         (Some(one), None) => Ok(one),
         (None, _) => Err(unknown_study_error(hash)),
         (Some(_), Some(_)) => {
-            let problem = format!("several studies begin with {wanted}: give more digits");
+            let problem = format!("several study hashes begin with {wanted}: give more digits");
             Err(OperationError::Invalid(problem))
         }
     }
@@ -212,7 +212,7 @@ async fn require_addressed_entries(
         (
             "agencies",
             format!(
-                "none of them has a dataset {dataset}; omit `agencies` to ask all agencies that have it"
+                "none of the listed agencies has a dataset {dataset}; omit `agencies` to ask all agencies that have it"
             ),
         )
     } else {

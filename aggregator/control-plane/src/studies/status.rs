@@ -108,26 +108,26 @@ impl AgencyDecision {
     pub fn describe(&self) -> String {
         let until = || self.until_text();
         match self.standing {
-            ApprovalState::Away => "not connected: it will be asked when it connects".to_owned(),
+            ApprovalState::Away => "not connected: the request is sent when the agency connects".to_owned(),
             ApprovalState::Unanswered => {
-                "no answer yet; software without support for studies never answers".to_owned()
+                "no answer yet; node versions that do not support studies never answer".to_owned()
             }
-            ApprovalState::Waits => "waits for a data steward there".to_owned(),
+            ApprovalState::Waits => "waiting for the agency's data steward".to_owned(),
             ApprovalState::Approved => format!("approved until {}", until()),
             ApprovalState::Ended => {
                 format!("was approved until {}: a steward can renew the approval", until())
             }
             ApprovalState::Refused => match &self.message {
                 Some(message) => {
-                    format!("refused by a data steward there, who writes: \"{message}\"")
+                    format!("refused by the agency's data steward, who writes: \"{message}\"")
                 }
-                None => "refused by a data steward there".to_owned(),
+                None => "refused by the agency's data steward".to_owned(),
             },
             ApprovalState::Terms => "refused: the dataset's terms exclude the study".to_owned(),
             ApprovalState::UnknownDataset => "has no such dataset".to_owned(),
-            ApprovalState::NotJoined => "not asked until it has joined the project".to_owned(),
+            ApprovalState::NotJoined => "not asked until the agency has joined the project".to_owned(),
             ApprovalState::Outdated => {
-                "not asked: its software is too old for a study that lists columns or belongs to a project"
+                "not asked: the agency's software is too old for a study that lists columns or belongs to a project"
                     .to_owned()
             }
         }
@@ -172,7 +172,7 @@ impl StudyStatus {
             Some(decision) => {
                 Some(format!("it has not approved the study ({})", decision.describe()))
             }
-            None => Some("the study was not sent to it".to_owned()),
+            None => Some("the study was not sent to the agency".to_owned()),
         }
     }
 
@@ -216,7 +216,7 @@ impl StudyStatus {
             ("hash", self.hash.clone()),
             ("dataset", study.dataset.clone()),
             ("project", study.project.clone().unwrap_or_default()),
-            ("asked by", format!("{} on {}", self.submitter, study.asked.on)),
+            ("requested by", format!("{} on {}", self.submitter, study.asked.on)),
             ("purpose", study.purpose.clone()),
             ("research", format!("{}, {commercial}{ethics}", study.research)),
             (
@@ -264,7 +264,7 @@ impl StudyStatus {
         let hash = study_digest(text.as_bytes()).to_string();
         ensure!(
             hash == status.hash,
-            "the aggregator shows another study under the hash {}. It may be faulty or dishonest, so tell the agencies",
+            "the aggregator returned a study that does not match the hash {}. The aggregator may be faulty or dishonest, so tell the agencies",
             status.short_hash()
         );
         Ok(status)

@@ -465,7 +465,7 @@ impl Coordinator {
                 Ok(())
             }
             (None, _) => Err(format!(
-                "it does not hold the keys of epoch {}; it can join again with the next job",
+                "the agency does not hold the keys of epoch {}; it can join again with the next job",
                 self.epoch
             )),
         }

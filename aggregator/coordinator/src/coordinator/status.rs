@@ -118,11 +118,11 @@ impl Coordinator {
 
     fn describe(&self, pause: &PauseReason) -> String {
         match pause {
-            PauseReason::Turn => "waits for its turn while another job runs".to_owned(),
+            PauseReason::Turn => "waiting for its turn while another job runs".to_owned(),
             PauseReason::NotAccepted { .. } => {
                 self.with_deferrals("agencies are reviewing the offer")
             }
-            PauseReason::AgenciesBusy { .. } => "waits for a free slot at busy agencies".to_owned(),
+            PauseReason::AgenciesBusy { .. } => "waiting for a free slot at busy agencies".to_owned(),
             PauseReason::TooFewAgencies { .. } => {
                 self.with_deferrals("too few agencies are available")
             }

@@ -27,7 +27,7 @@ use super::{Organisation, sign_in_link, sign_in_url};
 use crate::request::page_content::{ErrorPage, PageContent, file};
 use crate::request::visitor::Visitor;
 
-const TITLE: &str = "Connect a command line";
+const TITLE: &str = "Connect the command-line client";
 
 /// Maximum age of the sign-in, in seconds, when the page is opened and when its forms are posted.
 const MAX_AGE_TO_OPEN_SECONDS: u64 = 300;
@@ -103,7 +103,7 @@ pub async fn submit_code(
         Ok(command) => command,
         Err(CodeRefusal::Unknown) => {
             let text =
-                "No command is waiting with this code: it is mistyped, was used, or has expired.";
+                "No command is waiting with this code: the code is mistyped, was already used, or has expired.";
             return Err(retry_page(StatusCode::NOT_FOUND, text));
         }
         Err(CodeRefusal::TooMany) => {
@@ -127,12 +127,12 @@ pub async fn submit_code(
         CodeUse::Allow { .. } => (
             AuditEvent::CommandAllowed { machine, until: format_utc(ends_at) },
             "The command is allowed",
-            "It fetches its certificate now. You can close this page.",
+            "The command is now fetching its certificate. You can close this page.",
         ),
         CodeUse::Deny => (
             AuditEvent::CommandDenied { machine },
             "The command is denied",
-            "It receives no certificate, and its code is no longer valid.",
+            "The command receives no certificate, and its code is no longer valid.",
         ),
     };
     visitor.log_event(event).await?;

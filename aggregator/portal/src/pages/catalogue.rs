@@ -143,7 +143,7 @@ fn summarise_columns<'a>(names: impl Iterator<Item = &'a str>, cards: usize) -> 
     let mut counts: Vec<(&str, usize)> = counts.into_iter().collect();
     counts.sort_by_key(|(_, count)| Reverse(*count));
     let label = |(name, count): &(&str, usize)| {
-        if *count == cards { (*name).to_owned() } else { format!("{name} (at {count} of {cards})") }
+        if *count == cards { (*name).to_owned() } else { format!("{name} (in {count} of {cards} dataset cards)") }
     };
     join_truncated(counts.iter().map(label), MAX_LISTED_COLUMNS).unwrap_or_default()
 }
@@ -156,7 +156,7 @@ mod tests {
     fn column_summary_counts_agencies_for_partial_columns() {
         assert_eq!(
             summarise_columns(["age", "ward", "ward"].into_iter(), 2),
-            "ward, age (at 1 of 2)"
+            "ward, age (in 1 of 2 dataset cards)"
         );
         let many: Vec<String> =
             (0..MAX_LISTED_COLUMNS + 3).map(|number| format!("c{number}")).collect();

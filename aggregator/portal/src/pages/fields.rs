@@ -6,7 +6,7 @@ use tributary_render::forms::Field;
 /// Prefixes a hint with the field's error, so that a screen reader announces both.
 pub fn hint(problem: Option<&str>, hint: &str) -> String {
     match problem {
-        Some(problem) => format!("Not possible: {problem}.\n{hint}"),
+        Some(problem) => format!("Invalid value: {problem}.\n{hint}"),
         None => hint.to_owned(),
     }
 }

@@ -53,7 +53,7 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
             (list(&home_items::pending_projects(&overview), MAX_ITEMS, "/projects"))
             @if *others > 0 { p.note { a href="/jobs?state=open" { "Other users' running or waiting jobs: " (others) } } }
         }
-        @if !finished.is_empty() { section { h2 { "Latest results" (owner_suffix) } (list(&finished, MAX_ITEMS, "")) } }
+        @if !finished.is_empty() { section { h2 { @if overview.owner.is_some() { "Your latest results" } @else { "Latest results" } } (list(&finished, MAX_ITEMS, "")) } }
         @if !recent_changes.is_empty() { section { h2 { "New in the last " (RECENT_DAYS) " days" } (list(&recent_changes, MAX_ITEMS, "")) } }
         (site_sections(&visitor))
     };
@@ -92,7 +92,7 @@ fn summary_tiles(overview: &Overview, undecided: usize) -> Markup {
             job_list_url(overview, "waiting"),
         ),
         tile(undecided, "study", &format!("{owner_suffix} waiting"), "/studies".to_owned()),
-        tile(datasets.len(), "dataset", " on offer", "/catalogue".to_owned()),
+        tile(datasets.len(), "dataset", " available", "/catalogue".to_owned()),
     ];
     all.extend(overview.agencies.as_ref().map(|agencies| {
         let connected = agencies.iter().filter(|(_, is_connected)| *is_connected).count();
@@ -143,7 +143,7 @@ fn site_sections(visitor: &Visitor) -> Markup {
     html! {
         @if !parts.is_empty() {
             section {
-                h2 { @if visitor.member().is_some() { "What you can do here" } @else { "Open to everybody" } }
+                h2 { @if visitor.member().is_some() { "What you can do here" } @else { "Public pages" } }
                 dl { @for (path, part) in parts { dt { a href=(path) { (part.title) } } dd { (part.about) } } }
             }
         }

@@ -68,7 +68,7 @@ impl Item {
             JobState::Done => String::new(),
             JobState::Training => delay_reason(job).unwrap_or_default(),
             JobState::Waiting if job.reason.is_empty() && !job.before.is_empty() => {
-                format!("{} ahead of it in the queue", job.before.len())
+                format!("jobs ahead in the queue: {}", job.before.len())
             }
             _ => job.reason.clone(),
         };
@@ -182,7 +182,7 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
 pub fn pending_studies(overview: &Overview) -> Vec<Item> {
     let pending_item = |status: &StudyStatus| {
         let agency_names = agencies_in_states(status, &UNDECIDED)?;
-        let note = format!("Waits for {agency_names}; {}.", status.summary());
+        let note = format!("Waiting for {agency_names}; {}.", status.summary());
         Some(Item::study((Tone::Waiting, "study"), status, note))
     };
     overview.studies.iter().filter(|status| !status.is_over).filter_map(pending_item).collect()
@@ -194,7 +194,7 @@ pub fn pending_projects(overview: &Overview) -> Vec<Item> {
         let all = status.charters.iter().flat_map(|charter| &charter.agencies);
         let all = all.filter(|one| UNDECIDED.contains(&one.standing));
         let all: BTreeSet<&str> = all.map(|one| one.agency.as_str()).collect();
-        let note = format!("Waits for {}; {}.", names(all.into_iter())?, status.summary());
+        let note = format!("Waiting for {}; {}.", names(all.into_iter())?, status.summary());
         let (title, address) =
             (status.project.title.clone(), format!("/projects/{}", status.name()));
         Some(Item { kind: (Tone::Waiting, "project"), title, address, note: note.into() })
@@ -236,7 +236,7 @@ pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
             format!("{}/{}", withdrawal.agency, withdrawal.dataset),
         );
         let note =
-            format!("On {day}. `aggregator lineage` lists the models and answers that used it.");
+            format!("On {day}. `aggregator lineage` lists the models and answers that used the dataset.");
         all.push((day, Item::plain((Tone::Bad, "withdrawn"), name, &note)));
     }
     all.sort_by(|a, b| b.0.cmp(&a.0));

@@ -123,7 +123,7 @@ fn costs(spec: &JobSpec, metrics: &anyhow::Result<JobMetrics>) -> Section {
         .facts([
             (
                 "epsilon",
-                format!("at most {max_epsilon:.3} at delta {delta:e}, of every agency's budget"),
+                format!("at most {max_epsilon:.3} at delta {delta:e}, charged to each agency's privacy budget"),
             ),
             ("spent", spent.unwrap_or_default()),
         ])
@@ -145,7 +145,7 @@ fn quality(metrics: &JobMetrics, awaits_curve: bool) -> Markup {
         } else if has_metric(|measured| measured.accuracy) {
             ("accuracy", |measured| measured.accuracy)
         } else if has_metric(|measured| measured.misses?.explained) {
-            ("share explained", |measured| measured.misses?.explained)
+            ("share of variance explained", |measured| measured.misses?.explained)
         } else if has_metric(|measured| Some(measured.misses?.absolute)) {
             ("mean absolute error, in standard deviations", |measured| {
                 Some(measured.misses?.absolute)

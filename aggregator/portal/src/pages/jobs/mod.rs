@@ -83,7 +83,7 @@ pub async fn page(
         @if rows.is_empty() {
             (empty_list(&found, may_query))
         } @else {
-            (table("Jobs, the newest first", &columns, &rows))
+            (table("Jobs, newest first", &columns, &rows))
             (pagination(&filter, &found, after))
         }
         @if has_retired { p { a href="/jobs?all=yes" { "Include retired jobs" } } }
@@ -117,7 +117,7 @@ fn form(filter: &JobFilter, datasets: &BTreeSet<String>) -> Markup {
     let dataset = Field { name: "dataset", label: "Dataset", value: &filter.dataset, ..words };
     let state = Field { name: "state", label: "State", value: &filter.state, ..words };
     let by =
-        Field { name: "by", label: "Submitted by", hint: "A name, as in ada.", value: &filter.by };
+        Field { name: "by", label: "Submitted by", hint: "A user name, such as ada.", value: &filter.by };
     let mut dataset_options = vec![("", "all")];
     dataset_options
         .extend(datasets.iter().filter(|name| !name.is_empty()).map(|name| (&**name, &**name)));
@@ -147,7 +147,7 @@ fn empty_list(found: &JobMatches, may_query: bool) -> Markup {
             p { "None of " (format_thousands(found.total as u64)) " jobs matches. Try fewer words, or " a href="/jobs" { "show all jobs" } "." }
         } @else {
             p {
-                "There is no job yet. "
+                "There are no jobs yet. "
                 @if may_query { a href="/ask" { "Run a query" } " or " a href="/train" { "train a model" } "." }
                 @else { "Researchers run queries and train models here." }
             }

@@ -28,9 +28,9 @@ pub fn tone(job: &JobStatus) -> Tone {
 /// Describes why an agency defers a job.
 pub fn describe_deferral(why: &RefusalReason) -> String {
     match why.cause() {
-        Some(RefusalCode::NotApproved) => "waits for a data steward".to_owned(),
-        Some(RefusalCode::OutsideHours) => "waits for the operating hours in its policy".to_owned(),
-        _ => format!("waits ({why})"),
+        Some(RefusalCode::NotApproved) => "waiting for a data steward".to_owned(),
+        Some(RefusalCode::OutsideHours) => "outside the agency's operating hours".to_owned(),
+        _ => format!("deferred ({why})"),
     }
 }
 
@@ -83,7 +83,7 @@ pub fn section(job: &JobStatus, metrics: Option<&JobMetrics>, is_query: bool) ->
         let remaining_seconds =
             round_millis.saturating_mul(u64::from(total_rounds.saturating_sub(done))) / 1000;
         label += &format!(
-            "; the rest takes {} at the current pace",
+            "; the remaining rounds will take {} at the current pace",
             approximate_duration(remaining_seconds)
         );
     }
@@ -154,8 +154,8 @@ fn agency_status(name: &String, job: &JobStatus) -> Option<(Tone, String)> {
     let lists = [
         (&job.missing, Tone::Bad, "not connected"),
         (&job.asked, Tone::Waiting, "has not accepted yet"),
-        (&job.waiting_for, Tone::Busy, "awaited"),
-        (&job.survivors_last, Tone::Good, "takes part"),
+        (&job.waiting_for, Tone::Busy, "response pending"),
+        (&job.survivors_last, Tone::Good, "participating"),
     ];
     let found = lists.into_iter().find(|(list, ..)| list.contains(name));
     found.filter(|_| job.state == JobState::Training).map(|(_, tone, label)| (tone, label.into()))
@@ -187,7 +187,7 @@ mod tests {
             (running.clone(), "rounds <small>now", true),
             (
                 running.clone(),
-                "25 of 100 rounds are certified; the rest takes about 5 minutes",
+                "25 of 100 rounds are certified; the remaining rounds will take about 5 minutes",
                 true,
             ),
             (JobStatus { missing: asked, ..running.clone() }, "value=\"0.250\"", false),
@@ -195,7 +195,7 @@ mod tests {
             (job(JobState::Done, 60), "60 of 60 rounds", false),
         ] {
             let page = section(&job, Some(&metrics), false).into_string();
-            assert!(page.contains(part) && page.contains("the rest") == has_time, "{part}: {page}");
+            assert!(page.contains(part) && page.contains("the remaining rounds") == has_time, "{part}: {page}");
         }
     }
 
@@ -210,7 +210,7 @@ mod tests {
         };
         let page = agencies(&["nih".into(), "va".into()], &running, Some(&metrics)).into_string();
         let parts =
-            [">va<", ">0 of 25<", "not participating: &lt;refused&gt;", ">24 of 25<", "takes part"];
+            [">va<", ">0 of 25<", "not participating: &lt;refused&gt;", ">24 of 25<", "participating"];
         assert!(parts.map(|part| page.find(part).unwrap()).is_sorted(), "{page}");
         assert!(!page.contains("not connected"), "{page}");
         let text = "any wording".to_owned();
@@ -220,7 +220,7 @@ mod tests {
         let offered = JobStatus { deferrals, ..job(JobState::Training, 0) };
         let page = agencies(&["nih".into()], &offered, None).into_string();
         assert!(
-            page.contains("waits for a data steward") && !page.contains("rounds contributed"),
+            page.contains("waiting for a data steward") && !page.contains("rounds contributed"),
             "{page}"
         );
     }
