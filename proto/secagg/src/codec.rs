@@ -39,10 +39,10 @@ pub enum DecodeError {
     #[error("the frame ends inside a field")]
     Truncated,
     /// There are bytes after the message.
-    #[error("{0} bytes follow the end of the message")]
+    #[error("the frame has trailing bytes after the message (count: {0})")]
     Trailing(usize),
     /// The frame is larger than the limit.
-    #[error("the frame has {length} bytes, the limit is {limit}")]
+    #[error("the frame has {length} bytes, but the limit is {limit}")]
     TooLarge {
         /// Bytes received.
         length: usize,
@@ -51,7 +51,7 @@ pub enum DecodeError {
     },
     /// The sender speaks another protocol version.
     #[error(
-        "the frame is of protocol version {found}, this program speaks {expected}; upgrade the older side"
+        "the frame uses protocol version {found}, but this program uses version {expected}; upgrade the older side"
     )]
     Version {
         /// Version in the frame.

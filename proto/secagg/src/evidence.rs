@@ -263,7 +263,7 @@ fn verify_bad_own_share(
     let (node, commit) = signed_commit(roster, limits, commit)?;
     let (holder, shares) = signed_shares(roster, limits, shares)?;
     if node != holder || commit.context != shares.context {
-        return Err(EvidenceError::Inconclusive("the messages are not of one node in one context"));
+        return Err(EvidenceError::Inconclusive("the messages differ in sender or context"));
     }
     let [committed_self_hash, committed_escrow_hash] = commit
         .own_share_hashes
@@ -363,7 +363,7 @@ fn verify_altered_relay(
     }
     let relayed = relay.parcels.iter().find(|parcel| parcel.from == dealer);
     let parcel =
-        relayed.ok_or(EvidenceError::Inconclusive("the relay holds no parcel of the dealer"))?;
+        relayed.ok_or(EvidenceError::Inconclusive("the relay contains no shares from the dealer"))?;
     if commit.entry(parcel.to).is_some_and(|entry| entry.parcel != *parcel) {
         let violation = format!("altered the shares of node {dealer} for node {}", parcel.to);
         return Ok((Party::Aggregator, violation));

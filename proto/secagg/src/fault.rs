@@ -33,7 +33,7 @@ pub enum Fault {
         what: String,
     },
     /// A message belongs to another attempt or epoch, or comes from a party that no longer participates.
-    #[error("{who} sent something that is out of date: {what}")]
+    #[error("{who} sent a stale message: {what}")]
     Stale {
         /// The sender.
         who: Party,

@@ -143,7 +143,7 @@ pub fn authorise(path: &str, peer: Option<&PeerInfo>) -> Result<(), Status> {
     }
     let permitted: Vec<_> = callers.iter().map(|caller| caller.name()).collect();
     Err(Status::permission_denied(format!(
-        "{call} is for {}; this certificate belongs to {}, who is {}: ask an operator of the aggregator",
+        "{call} may be called only by {}; this certificate belongs to {}, who is {}: ask an operator of the aggregator",
         permitted.join(" or "),
         peer.identity,
         caller.name()

@@ -71,12 +71,12 @@ impl AbortReason {
             Self::TooFewAcks => "too few survivors acknowledged the manifest",
             Self::TooFewShares => "too few survivors sent their shares",
             Self::BadSharing => "a reconstructed seed does not match its owner's commitment",
-            Self::TooFewAttestations => "too few survivors arrived at the same state",
+            Self::TooFewAttestations => "too few survivors computed the same state",
             Self::NoState => "the aggregator did not compute the new state in time",
-            Self::NotIncluded => "this node was too late and the round goes on without it",
+            Self::NotIncluded => "this node responded too late, so the round continues without it",
             Self::Evicted => "this node broke the protocol",
             Self::Cancelled => "the operator of the aggregator ended the attempt",
-            Self::Internal => "the aggregator's own machine failed",
+            Self::Internal => "the aggregator had an internal error",
             Self::CoinNotOpened => {
                 "nodes repeatedly failed to reveal their randomness for the communication graph"
             }
@@ -115,10 +115,10 @@ impl fmt::Display for Abort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.reason.text())?;
         if self.need > 0 {
-            write!(f, " ({} of at least {})", self.have, self.need)?;
+            write!(f, " (got {}, need at least {})", self.have, self.need)?;
         }
         if !self.blamed.is_empty() {
-            write!(f, "; to blame: node {}", self.blamed)?;
+            write!(f, "; caused by node {}", self.blamed)?;
         }
         Ok(())
     }

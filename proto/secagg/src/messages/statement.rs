@@ -139,7 +139,7 @@ pub(crate) fn check_quorum(
 ) -> Result<NodeSet, String> {
     let quorum = usize::from(roster.thresholds.quorum);
     if signatures.len() > quorum {
-        return Err(format!("{} signatures where {quorum} make a quorum", signatures.len()));
+        return Err(format!("{} signatures exceed the quorum size of {quorum}", signatures.len()));
     }
     let signers = named_signers(roster, eligible, signatures)?;
     verify_quorum(roster, &NodeSet::new(roster.size()), statement, signatures)?;
@@ -186,7 +186,7 @@ pub(crate) fn verify_quorum(
         valid += 1;
     }
     if valid < quorum {
-        return Err(format!("{valid} signatures are no quorum of {quorum}"));
+        return Err(format!("{valid} signatures are below the quorum of {quorum}"));
     }
     Ok(())
 }

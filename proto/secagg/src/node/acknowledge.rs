@@ -35,7 +35,7 @@ impl Uploaded {
     pub(super) fn on_turn(self, turn: &UploadTurn) -> Transition {
         if turn.first_chunk > self.upload.chunks() {
             return Err(Fault::aggregator(format!(
-                "asked for chunk {} of {}",
+                "asked for chunk {}, but the upload's chunk count is {}",
                 turn.first_chunk,
                 self.upload.chunks()
             )));
@@ -65,7 +65,7 @@ impl Uploaded {
         if own_position.and_then(|own_position| manifest.roots.get(own_position))
             != Some(&self.root)
         {
-            return Err(Fault::aggregator("listed another root for this node's own vector"));
+            return Err(Fault::aggregator("listed the wrong root hash for this node's own vector"));
         }
         let digest = manifest.digest();
         let mut tags = Vec::with_capacity(manifest.survivors.len());

@@ -161,7 +161,7 @@ impl NodeEpoch {
     ) -> Result<BTreeMap<NodeIndex, T>, Fault> {
         if attempt >= max_attempts {
             return Err(Fault::aggregator(format!(
-                "opened attempt {attempt} of round {round}; the job allows {max_attempts}"
+                "opened attempt {attempt} of round {round}; the job's attempt limit is {max_attempts}"
             )));
         }
         if self.max_attempts.is_some_and(|known| known != max_attempts) {
@@ -178,12 +178,12 @@ impl NodeEpoch {
         let step = u64::from(round) * u64::from(max_attempts) + u64::from(attempt);
         let ahead = step.checked_sub(self.step).ok_or_else(|| {
             Fault::aggregator(format!(
-                "opened round {round} attempt {attempt}, a step already used"
+                "opened round {round} attempt {attempt}, whose key chain step was already used"
             ))
         })?;
         if ahead > MAX_STEPS_AHEAD {
             return Err(Fault::misuse(format!(
-                "round {round} lies {ahead} steps ahead in this epoch; begin a new epoch"
+                "round {round} is {ahead} key chain steps ahead in this epoch; begin a new epoch"
             )));
         }
         let mut derived = BTreeMap::new();

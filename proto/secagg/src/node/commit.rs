@@ -94,7 +94,7 @@ impl Attempt {
         self.check_signature(start)?;
         if start.epoch != epoch.epoch() {
             return Err(Fault::incompatible(format!(
-                "it opened an attempt in epoch {}, this node is in epoch {}",
+                "it opened an attempt in epoch {}, but this node is in epoch {}",
                 start.epoch,
                 epoch.epoch()
             )));
@@ -187,7 +187,7 @@ fn check_view(theirs: &RoundView, ours: &RoundView) -> Result<(), Fault> {
     for (name, theirs, ours) in numbers {
         if theirs != ours {
             return Err(Fault::incompatible(format!(
-                "its {name} is {theirs}, this node's is {ours}"
+                "its {name} is {theirs}, but this node's is {ours}"
             )));
         }
     }
@@ -199,7 +199,7 @@ fn check_view(theirs: &RoundView, ours: &RoundView) -> Result<(), Fault> {
     for (name, theirs, ours) in hashes {
         if theirs != ours {
             return Err(Fault::incompatible(format!(
-                "its {name} is {theirs}, this node's is {ours}"
+                "its {name} is {theirs}, but this node's is {ours}"
             )));
         }
     }

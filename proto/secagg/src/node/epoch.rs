@@ -184,7 +184,7 @@ impl NodeEpochKem {
         setup.check_context(message.context)?;
         if message.transcript != transcript {
             return Err(Fault::aggregator(
-                "showed this node other epoch keys than it showed the other nodes",
+                "sent different epoch keys to this node and to the other nodes",
             ));
         }
         let mut chains: BTreeMap<NodeIndex, ChainKey> = BTreeMap::new();
@@ -199,12 +199,12 @@ impl NodeEpochKem {
             let (Some(own_half), Some(key)) = (outbound.get(&from), config.roster.member(from))
             else {
                 return Err(Fault::aggregator(format!(
-                    "passed on an encapsulation of node {from}, which is not a peer in this epoch"
+                    "relayed an encapsulation of node {from}, which is not a peer in this epoch"
                 )));
             };
             if key.verify(&parcel.statement(&transcript).0, &parcel.signature).is_err() {
                 return Err(Fault::aggregator(format!(
-                    "passed on an encapsulation of node {from} with a bad signature"
+                    "relayed an encapsulation of node {from} with a bad signature"
                 )));
             }
             let secret = keys.decapsulate(&parcel.ciphertext)?;
@@ -239,8 +239,7 @@ impl NodeEpochKem {
         };
         if reached < usize::from(min_nodes) {
             let what = format!(
-                "key agreement failed: this node reaches {reached} nodes, fewer than {min_nodes}; not \
-                 confirmed: {unconfirmed_peers}"
+                "key agreement failed: keys are confirmed for only {reached} of the required {min_nodes} nodes; unconfirmed peers: {unconfirmed_peers}"
             );
             return Err(Fault::disputed(unconfirmed_peers.iter().next(), what));
         }
@@ -307,7 +306,7 @@ impl EpochSetup {
             };
             if !hello.is_signed_by(key, &self.context) {
                 return Err(Fault::aggregator(format!(
-                    "passed on epoch keys of node {from} with a bad signature"
+                    "relayed epoch keys of node {from} with a bad signature"
                 )));
             }
             if !keys.insert(hello.keys) {
@@ -338,19 +337,19 @@ impl EpochSetup {
         let thresholds = &self.config.roster.thresholds;
         if thresholds.is_complete() {
             if !coins.is_empty() {
-                return Err(Fault::aggregator("sent coins where the graph needs none"));
+                return Err(Fault::aggregator("sent graph randomness, which a complete graph does not use"));
             }
             let coin = Digest::ZERO;
             return Ok((Graph::new(thresholds, &coin), transcript(roll, &coin), coin));
         }
         if !coins.iter().map(|(node, _)| *node).eq(hellos.keys().copied()) {
-            return Err(Fault::aggregator("sent other coins than those of the nodes in the epoch"));
+            return Err(Fault::aggregator("sent graph randomness for a set of nodes that differs from the epoch's members"));
         }
         for (node, coin) in coins {
             let commitment = coin_commitment(&self.context, *node, coin);
             if hellos.get(node).is_none_or(|hello| hello.coin != commitment) {
                 return Err(Fault::aggregator(format!(
-                    "passed on a coin of node {node} that does not open its commitment"
+                    "relayed graph randomness of node {node} that does not match its commitment"
                 )));
             }
         }

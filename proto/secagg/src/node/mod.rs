@@ -61,7 +61,7 @@ impl Attempt {
         if message.is_signed_by(&self.config.roster.aggregator) {
             return Ok(());
         }
-        Err(Fault::aggregator(format!("sent a {} with a bad signature", M::SIGNED_KIND)))
+        Err(Fault::aggregator(format!("sent a message of type {} with a bad signature", M::SIGNED_KIND)))
     }
 
     /// This node's peers within a set.
@@ -81,27 +81,27 @@ impl Attempt {
     /// Validates a node set from the aggregator. It must be a subset of `outer`, include this node, have the attempt's
     /// minimum size, and contain at least `shamir_t` holders of this node's shares.
     fn check_set(&self, name: &str, set: &NodeSet, outer: &NodeSet) -> Result<(), Fault> {
-        let refuse = |what: String| Err(Fault::aggregator(format!("named {name} that {what}")));
+        let refuse = |what: String| Err(Fault::aggregator(format!("sent a set of {name} that {what}")));
         let thresholds = &self.config.roster.thresholds;
         if !set.is_subset(outer) {
             return refuse(format!(
-                "include nodes ({}) outside the previous phase's set",
+                "includes nodes ({}) outside the previous phase's set",
                 set.difference(outer)
             ));
         }
         if !set.contains(self.config.me) {
-            return refuse("leave this node out".to_owned());
+            return refuse("omits this node".to_owned());
         }
         if set.len() < usize::from(thresholds.u_min) {
             return refuse(format!(
-                "are {} nodes, fewer than u_min = {}",
+                "has {} nodes, fewer than u_min = {}",
                 set.len(),
                 thresholds.u_min
             ));
         }
         if set.len() < usize::from(self.config.min_survivors) {
             return refuse(format!(
-                "are {} nodes, and the noise of this attempt needs {}",
+                "has {} nodes, but the noise of this attempt needs {}",
                 set.len(),
                 self.config.min_survivors
             ));
@@ -109,7 +109,7 @@ impl Attempt {
         let holders = self.graph.holders(self.config.me).intersection(set).len();
         if holders < usize::from(thresholds.shamir_t) {
             return refuse(format!(
-                "include {holders} holders of this node's shares, fewer than shamir_t = {}",
+                "includes {holders} holders of this node's shares, fewer than shamir_t = {}",
                 thresholds.shamir_t
             ));
         }
@@ -160,7 +160,7 @@ impl NodeRound {
         if message.context() != self.attempt.ctx {
             self.state = State::Faulted;
             return Err(Fault::aggregator(format!(
-                "sent a {} of another context, replayed or misrouted",
+                "sent a message of type {} for another context (replayed or misrouted)",
                 message.kind()
             )));
         }
@@ -297,7 +297,7 @@ impl NodeRound {
                 Ok((state, Vec::new()))
             }
             (state, message) => Err(Fault::aggregator(format!(
-                "sent a {} while this node was {}",
+                "sent a message of type {} while this node was {}",
                 message.kind(),
                 state.phase()
             ))),

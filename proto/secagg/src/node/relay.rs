@@ -56,7 +56,7 @@ impl Committed {
         for parcel in &relay.parcels {
             let from = parcel.from;
             let Some(keys) = inbound.remove(&from) else {
-                return Err(Fault::aggregator(format!("passed on shares of node {from} twice")));
+                return Err(Fault::aggregator(format!("relayed shares of node {from} twice")));
             };
             match open_parcel(attempt, parcel, &keys)? {
                 Ok(pair) => {
@@ -83,7 +83,7 @@ impl Committed {
             // still sent and the aggregator can identify the offender.
             outputs.push(NodeOutput::Stopped(Fault::disputed(
                 refused.iter().next(),
-                format!("this node cannot use the shares of nodes {refused}, too many to go on"),
+                format!("this node cannot use the shares of nodes {refused}, and too few nodes remain to continue"),
             )));
             return Ok((State::Faulted, outputs));
         }
@@ -97,7 +97,7 @@ impl Committed {
 /// Verifies that the parcels are addressed to this node, one from each `expected` dealer in order.
 fn check_parcels(me: NodeIndex, expected: &NodeSet, parcels: &[ShareParcel]) -> Result<(), Fault> {
     if parcels.iter().any(|parcel| parcel.to != me) {
-        return Err(Fault::aggregator("passed on shares that are for another node"));
+        return Err(Fault::aggregator("relayed shares that are for another node"));
     }
     if !parcels.iter().map(|parcel| parcel.from).eq(expected.iter()) {
         return Err(Fault::aggregator(

@@ -41,7 +41,7 @@ impl Revealed {
         let sum_root = self.chunks.root().map_err(Fault::aggregator)?;
         if sum_root != result.sum_root {
             return Err(Fault::aggregator(format!(
-                "signed the sum root {} but sent the sum {sum_root}",
+                "signed the sum root {} but sent a sum with root {sum_root}",
                 result.sum_root
             )));
         }
@@ -104,13 +104,13 @@ impl Attested {
         }
         if quorum.sum_root != self.sum_root {
             return Err(Fault::aggregator(format!(
-                "sent this node another sum (root {}) than the quorum's (root {})",
+                "sent this node a sum (root {}) that differs from the quorum's (root {})",
                 self.sum_root, quorum.sum_root
             )));
         }
         if quorum.state_hash != self.state_hash {
             return Err(Fault::incompatible(format!(
-                "a quorum arrived at state {}, this node at {} from the same sum",
+                "a quorum computed state {}, but this node computed state {} from the same sum",
                 quorum.state_hash, self.state_hash
             )));
         }

@@ -30,7 +30,7 @@ impl Acknowledged {
     pub(super) fn on_quorum(self, attempt: &Attempt, quorum: &SurvivorQc) -> Transition {
         if quorum.manifest != self.manifest {
             return Err(Fault::aggregator(
-                "presented a quorum on another manifest than the one this node signed",
+                "presented a quorum on a manifest other than the one this node signed",
             ));
         }
         let no_quorum =
@@ -48,7 +48,7 @@ impl Acknowledged {
             // The aggregator lacks the pairwise keys that verify tags, so it may have relayed a signer's invalid tag in
             // good faith. Report a dispute instead of blaming the aggregator.
             let what = format!(
-                "no quorum on the manifest without the wrong tags of nodes {invalid_tag_signers}: {what}"
+                "no quorum on the manifest after excluding nodes {invalid_tag_signers}, whose acknowledgement tags are invalid: {what}"
             );
             Fault::disputed(invalid_tag_signers.iter().next(), what)
         })?;

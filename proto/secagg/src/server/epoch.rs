@@ -103,7 +103,7 @@ impl ServerEpoch {
             return Err(Fault::misuse(format!("node {from} is not on the roster")));
         }
         if message.context() != self.context {
-            return Err(stale("it belongs to another epoch, job or roster"));
+            return Err(stale("the message belongs to another epoch, job or roster"));
         }
         if self.excluded.contains(from) || self.uninvited.contains(from) {
             return Err(stale("the sender is left out of this epoch"));
@@ -114,7 +114,7 @@ impl ServerEpoch {
             NodeMessage::EpochKem(kem) => self.on_kem(from, kem)?,
             NodeMessage::EpochDone(done) => self.on_done(from, done)?,
             other => {
-                return Err(Fault::node(from, format!("sent a {} in an epoch", other.kind())));
+                return Err(Fault::node(from, format!("sent a message of type {} during key epoch setup", other.kind())));
             }
         }
         let mut out = Vec::new();
@@ -202,7 +202,7 @@ impl ServerEpoch {
             return refuse("sent epoch keys with a bad signature");
         }
         if hello.entry.keys != hello.keys.digest() {
-            return refuse("sent other epoch keys than it signed");
+            return refuse("sent epoch keys that differ from those it signed");
         }
         for (other, known) in hellos.iter() {
             if *other == from {
@@ -230,7 +230,7 @@ impl ServerEpoch {
         let (roll, coins) = match &mut self.stage {
             Stage::Reveals { roll, coins } => (roll, coins),
             Stage::Hellos(_) => {
-                return refuse("revealed its coin before it received the other nodes' commitments");
+                return refuse("revealed its graph randomness before it received the other nodes' commitments");
             }
             _ => return Ok(()),
         };
@@ -242,7 +242,7 @@ impl ServerEpoch {
             return refuse("revealed its graph randomness for a different member list");
         }
         if coin_commitment(&context, from, &reveal.coin) != hello.entry.coin {
-            return refuse("sent a coin that does not open its commitment");
+            return refuse("sent graph randomness that does not match its commitment");
         }
         coins.insert(from, reveal.coin);
         Ok(())
@@ -254,7 +254,7 @@ impl ServerEpoch {
         let (facts, graph, kems) = match &mut self.stage {
             Stage::Kems { facts, graph, kems } => (facts, graph, kems),
             Stage::Hellos(_) | Stage::Reveals { .. } => {
-                return refuse("sent encapsulations before it was shown any keys");
+                return refuse("sent encapsulations before it received any epoch keys");
             }
             _ => return Ok(()),
         };
@@ -274,7 +274,7 @@ impl ServerEpoch {
         }
         let peers = graph.peers(from).intersection(&facts.members);
         if !kem.parcels.iter().map(|parcel| parcel.to).eq(peers.iter()) {
-            return refuse("sent encapsulations for other nodes than its peers");
+            return refuse("sent encapsulations for a set of nodes that differs from its peers");
         }
         let Some(key) = self.config.roster.member(from) else { return Ok(()) };
         let valid = |parcel: &KemParcel| {
@@ -312,7 +312,7 @@ impl ServerEpoch {
         }
         match dones.get(&from) {
             Some(known) if *known != done => {
-                return refuse("confirmed its keys in two different ways");
+                return refuse("sent two different key confirmations");
             }
             _ => {}
         }

@@ -61,7 +61,7 @@ impl Phase for Certifying {
             || ack.survivors != self.survivors
             || ack.sum_root != self.sum_root
         {
-            return Err("signed another sum or other survivors than those of the round".into());
+            return Err("signed a sum or survivor set that differs from the round's".into());
         }
         self.acks.insert(from, ack);
         Ok(())
@@ -86,7 +86,7 @@ impl Phase for Certifying {
             core.evict(
                 node,
                 format!(
-                    "arrived at state {other}, the aggregator at {state_hash}, from the same sum"
+                    "computed state {other}, but the aggregator computed state {state_hash} from the same sum"
                 ),
                 out,
             );

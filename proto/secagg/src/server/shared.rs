@@ -136,16 +136,16 @@ impl AttemptState {
             return Err(Fault::misuse(format!("node {from} is not on the roster")));
         }
         if !self.cohort.contains(from) {
-            return stale("it was not invited to this attempt".to_owned());
+            return stale("the sender was not invited to this attempt".to_owned());
         }
         if self.evicted.contains(from) {
-            return stale("it was evicted from this attempt".to_owned());
+            return stale("the sender was evicted from this attempt".to_owned());
         }
         if !self.present.contains(from) {
-            return stale("it was dropped from this attempt".to_owned());
+            return stale("the sender was dropped from this attempt".to_owned());
         }
         if message.context() != self.ctx {
-            return stale(format!("a {} of another context", message.kind()));
+            return stale(format!("the {} message is for another context", message.kind()));
         }
         Ok(())
     }
@@ -158,7 +158,7 @@ impl AttemptState {
     ) -> Result<(), Refusal> {
         match self.config.roster.member(from) {
             Some(key) if message.is_signed_by(key) => Ok(()),
-            _ => Err(format!("sent a {} with a bad signature", M::SIGNED_KIND).into()),
+            _ => Err(format!("sent a message of type {} with a bad signature", M::SIGNED_KIND).into()),
         }
     }
 

@@ -73,7 +73,7 @@ impl Phase for Acknowledging {
         // A tag is a MAC on the manifest under a pairwise key. The sender must supply one for each surviving peer.
         let peers = core.graph.peers(from).intersection(&self.masked.survivors);
         if !ack.tags.iter().map(|(node, _)| *node).eq(peers.iter()) {
-            return Err("tagged its acknowledgement for other nodes than the survivors".into());
+            return Err("sent acknowledgement tags for a set of nodes that differs from its surviving peers".into());
         }
         self.acks.insert(from, ack);
         Ok(())

@@ -60,7 +60,7 @@ impl Unmasking {
         if !self_share_dealers.eq(held(&self.masked.survivors).iter())
             || !escrow_share_dealers.eq(held(&self.dropped()).iter())
         {
-            return Err("sent shares of other nodes than the manifest asks for".into());
+            return Err("sent a set of shares that differs from the set that the survivor manifest requires".into());
         }
         let bad_share = |dealer: NodeIndex| Refusal {
             why: format!("sent a bad share of node {dealer}: it is not the one dealt to it"),

@@ -86,14 +86,14 @@ impl Uploading {
     ) -> Result<(), Refusal> {
         core.verify_signature(from, done)?;
         if done.granted_hash != self.granted_hash {
-            return Err("masked against another set than the granted one".into());
+            return Err("masked its vector for a set of nodes that differs from the granted set".into());
         }
         let Some(upload) = self.partial.get(&from) else {
-            return Err("ended a vector before it was its turn".into());
+            return Err("reported a complete upload before it was its turn".into());
         };
         let root = upload.chunks.root()?;
         if root != done.root {
-            return Err("signed another root than that of the vector it sent".into());
+            return Err("signed a root hash that does not match the vector it sent".into());
         }
         self.partial.remove(&from);
         self.roots.insert(from, root);

@@ -91,7 +91,7 @@ async fn connect_to(address: SocketAddr) -> Result<TcpStream, (SocketAddr, io::E
 /// Combines the errors of all addresses.
 fn combine_errors(failures: &[(SocketAddr, io::Error)]) -> io::Error {
     if failures.is_empty() {
-        return io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        return io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to any address");
     }
     let refused = failures.iter().all(|(_, e)| e.kind() == io::ErrorKind::ConnectionRefused);
     let kind = if refused { io::ErrorKind::ConnectionRefused } else { io::ErrorKind::Other };
@@ -178,6 +178,6 @@ mod tests {
         assert_eq!(describe_host("agg:1", &tried), format!("agg:1 (tried {one}, {two})"));
         assert_eq!(describe_host("agg:1", &[]), "agg:1");
         let no_address_error = connect_to_any(&[]).await.unwrap_err();
-        assert!(no_address_error.to_string().contains("no address"), "{no_address_error}");
+        assert!(no_address_error.to_string().contains("does not resolve"), "{no_address_error}");
     }
 }

@@ -116,7 +116,7 @@ impl Proxy {
             }
             Some(407) => Err(io::Error::other("it does not accept this user or password (407)")),
             Some(code) => Err(io::Error::other(format!("it refuses the connection ({code})"))),
-            None => Err(io::Error::other("it does not speak HTTP")),
+            None => Err(io::Error::other("its response is not valid HTTP")),
         }
     }
 }
