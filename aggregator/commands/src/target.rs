@@ -11,7 +11,7 @@ use tributary_process::shell::quoted;
 use crate::client::Client;
 
 /// The heading of these options in every command's help.
-const HEADING: &str = "Which aggregator";
+const HEADING: &str = "Connection options";
 
 /// A group of commands that work with a local or a remote aggregator.
 #[derive(Debug, clap::Args)]

@@ -38,7 +38,7 @@ impl Client {
         let entries = self.catalogue(search.clone()).await?.into_iter().map(Entry::from_report);
         let entries: Vec<Entry> = entries.filter(|entry| entry.matches(&search)).collect();
         for entry in entries.iter().filter(|entry| entry.is_forged()) {
-            eprintln!("warning: the card of {} is not valid and is left out", entry.name());
+            eprintln!("warning: the dataset card of {} is not valid and was ignored", entry.name());
         }
         Ok(entries)
     }

@@ -89,7 +89,7 @@ pub async fn connect_by_portal(
         previous_settings
             .as_ref()
             .is_none_or(|previous_settings| previous_settings.portal.is_some()),
-        "{} holds an identity from a token: choose another folder; nothing was changed",
+        "{} holds an identity that was created with a token: choose another folder; nothing was changed",
         folder.display()
     );
     let portal = PortalClient::new(portal, authorities)?;
@@ -147,6 +147,6 @@ fn save(
 
 fn print_fingerprint_notice(enrolment: &Enrolment) {
     let key = VerifyingKey(enrolment.aggregator_signing_key);
-    println!("compare with the central team, over a separate channel:");
+    println!("compare this fingerprint with the central team's, over a separate channel:");
     println!("  the aggregator's signing key {}", key.fingerprint());
 }

@@ -148,7 +148,7 @@ async fn refresh_credentials(
         } else if let Some(ca_pem) = refreshed.and_then(|refreshed| refreshed.ca_pem) {
             (
                 Ok(NodeCredentials { ca_pem, ..credentials }),
-                format!("the authorities in {folder_name} were not updated"),
+                format!("the certificate authorities in {folder_name} were not updated"),
             )
         } else {
             return;
@@ -187,7 +187,7 @@ fn status_to_error(status: Status) -> anyhow::Error {
             // omitted reasons.
             let lines = status.message().lines().take(MAX_REFUSALS + 2);
             let lines: Vec<String> = lines.map(|line| Text::clipped(line).into_string()).collect();
-            anyhow::anyhow!("the aggregator says: {}", lines.join("\n  "))
+            anyhow::anyhow!("the aggregator returned an error: {}", lines.join("\n  "))
         }
     }
 }

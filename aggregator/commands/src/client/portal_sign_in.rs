@@ -102,7 +102,7 @@ impl PortalClient {
         let url = parse_secure_url(&format!("{portal}{path}")).map_err(anyhow::Error::msg)?;
         let response = self.client.post(&url, &[field], None).map_err(|why| {
             anyhow!(
-                "{portal}: {why}. Is it the address of the portal? Specify your organisation's certificate authority \
+                "{portal}: {why}. Check the portal's address. Specify your organisation's certificate authority \
                  with --ca-file, and a proxy with HTTPS_PROXY"
             )
         })?;

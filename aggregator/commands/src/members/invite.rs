@@ -99,7 +99,7 @@ impl Invite {
         }
         if written_count > 0 {
             println_hint!(
-                "Each new invitation works once, within {} hours, at {aggregator}. Deliver them securely. An agency \
+                "Each new invitation to {aggregator} can be used once, and expires in {} hours. Deliver the files securely. An agency \
                  runs `agency-node setup` with its file, and a user runs `aggregator connect --invitation`.",
                 self.valid_hours
             );
@@ -133,10 +133,10 @@ impl Invite {
                 Some(role) => PersonName::new(name).map(|name| Member::Person(role, name)),
             };
             let member = member.with_context(|| format!("{name:?}"))?;
-            ensure!(names.insert(name), "{name} is named twice");
+            ensure!(names.insert(name), "{name} is listed twice");
             members.push((member, self.out.join(format!("{name}.invitation"))));
         }
-        ensure!(!members.is_empty(), "the --from file names no agency");
+        ensure!(!members.is_empty(), "the --from file lists no agencies");
         Ok(members)
     }
 }
@@ -152,7 +152,7 @@ fn earlier_token(path: &Path, member: &Member) -> anyhow::Result<Option<Enrolmen
         invitation.map(|invitation| invitation.token).filter(|token| token.member() == member);
     ensure!(
         token.is_some(),
-        "{} is not an invitation of {member}: move it, or choose another --out",
+        "{} is not an invitation for {member}: move the file, or choose another --out",
         path.display()
     );
     Ok(token)

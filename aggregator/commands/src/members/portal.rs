@@ -40,7 +40,7 @@ impl Portal {
         let is_http_url = ["https://", "http://"].iter().any(|scheme| link.starts_with(scheme));
         let is_printable_ascii = link.bytes().all(|byte| byte.is_ascii_graphic());
         ensure!(is_http_url && is_printable_ascii, "the aggregator has sent an invalid link");
-        eprintln!("this sign-in link works once, within a minute:");
+        eprintln!("this sign-in link can be used once, and expires in a minute:");
         println!("{}", *link);
         if self.no_open {
             return Ok(());
@@ -69,7 +69,7 @@ pub(crate) async fn create_link(
     let users = store.persons().await?;
     if users.iter().any(|person| person.member == name && person.revoked_at.is_some()) {
         eprintln!(
-            "note: {name} was revoked, and is admitted again, without the earlier studies and jobs"
+            "note: {name} was revoked, and is now readmitted as a new user who does not own the earlier studies and jobs"
         );
     }
     store.admit_person(&name, unix_now()).await?;

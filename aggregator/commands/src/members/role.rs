@@ -182,7 +182,7 @@ impl RoleCommand {
                 let change = Description { full_name, organisation, email };
                 let updated = requesters::describe(&store, &member, change, &actor).await?;
                 println!(
-                    "data stewards see {member} with the full name {:?}, the organisation {:?} and the address {:?}",
+                    "data stewards see {member} with the full name {:?}, the organisation {:?} and the email address {:?}",
                     updated.full_name, updated.organisation, updated.email
                 );
                 Ok(())
@@ -192,7 +192,7 @@ impl RoleCommand {
                 let (store, actor) = (dir.store().await?, Actor::local(&dir)?);
                 anyhow::ensure!(
                     store.readmit_account(&member, unix_now()).await?,
-                    "{member} is not a revoked user of the organisation's sign-in; see `aggregator role list`. Other \
+                    "{member} is not a revoked single sign-on user; see `aggregator role list`. Other \
                      users need a new token or link"
                 );
                 actor.log_event(&store, AuditEvent::Admitted { member: member.clone() }).await?;

@@ -93,12 +93,12 @@ impl JobFairness {
         let is_finished = matches!(status.state, JobState::Done | JobState::Failed);
         ensure!(
             is_finished,
-            "job {job} is {}: it compares groups once its model is trained, if the job file has a [fairness] section",
+            "job {job} is {}: fairness results are available once the model is trained, if the job file has a [fairness] section",
             status.state
         );
         let mut json = status.fairness.with_context(|| {
             format!(
-                "job {job} has no fairness results: its file has no [fairness], or only the requester of its study \
+                "job {job} has no fairness results: the job file has no [fairness] section, or only the requester of its study \
                  may see them"
             )
         })?;
@@ -113,7 +113,7 @@ impl JobFairness {
 /// Writes a new file. Fails if it exists, so that a user's job file is never overwritten.
 fn write_new(path: &Path, text: &str) -> anyhow::Result<()> {
     let file = File::create_new(path);
-    let mut file = file.with_context(|| format!("{}: name a new file", path.display()))?;
+    let mut file = file.with_context(|| format!("cannot create {} (the file must not exist yet)", path.display()))?;
     file.write_all(text.as_bytes()).with_context(|| format!("writing {}", path.display()))
 }
 
@@ -127,7 +127,7 @@ mod tests {
         let path = dir.path().join("job.toml");
         write_new(&path, "one").unwrap();
         let error = write_new(&path, "two").unwrap_err().to_string();
-        assert!(error.contains("name a new file"), "{error}");
+        assert!(error.contains("the file must not exist yet"), "{error}");
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "one");
     }
 }

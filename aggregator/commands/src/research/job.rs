@@ -213,9 +213,9 @@ fn list_hint(matches: &JobMatches, filter: &JobFilter) -> Option<String> {
         (true, 0) => {
             "there is no job yet: `aggregator query` runs a query, `aggregator job submit` trains a model".to_owned()
         }
-        (true, _) if !filter.is_empty() => format!("none of {total} jobs matches; try fewer search terms"),
+        (true, _) if !filter.is_empty() => format!("no job matches ({total} searched); try fewer search terms"),
         _ if jobs.len() < *matching => format!(
-            "{} of {matching} jobs: --limit shows more; filter with search terms, --dataset, --state or --by",
+            "showing {} of {matching} jobs: --limit shows more; filter with search terms, --dataset, --state or --by",
             jobs.len()
         ),
         _ => return None,

@@ -39,13 +39,13 @@ impl LineageArgs {
                 Ok(CatalogueSearch::Dataset(agency, dataset)) => {
                     LineageSubject::Dataset(agency, dataset)
                 }
-                _ => bail!("give agency and dataset, as in nih/flights"),
+                _ => bail!("specify the dataset as AGENCY/DATASET, as in nih/flights"),
             },
             (Some(model_or_job), None) => match file {
                 Some(file) => LineageSubject::JobHash(read_job_hash(file)?),
                 None => parse_job_reference(model_or_job)?,
             },
-            (None, None) => bail!("name a model's file or a job"),
+            (None, None) => bail!("specify a model file or a job"),
         };
         let is_dataset = matches!(subject, LineageSubject::Dataset(..));
         let mut lineage_json: Value =
@@ -85,7 +85,7 @@ fn parse_job_reference(model_or_job: &str) -> anyhow::Result<LineageSubject> {
     }
     let job = JobName::parse("job", model_or_job.to_owned());
     Ok(LineageSubject::Job(
-        job.with_context(|| format!("{model_or_job} is neither a file nor a job's name"))?,
+        job.with_context(|| format!("{model_or_job} is neither a file nor a job name"))?,
     ))
 }
 
@@ -94,9 +94,9 @@ fn read_job_hash(file: &Path) -> anyhow::Result<[u8; 32]> {
     let path_text = file.display();
     // The error's message already includes its cause.
     let description = read_description(file)
-        .map_err(|error| anyhow!("{path_text} is not the file of an exported model ({error})"))?;
+        .map_err(|error| anyhow!("{path_text} is not an exported model file ({error})"))?;
     let job = description.job.with_context(|| {
-        format!("{path_text} names no job: it is a baseline, not an exported model")
+        format!("{path_text} has no job hash in its metadata: it is a baseline, not an exported model")
     })?;
     let mut hash = [0; 32];
     hex::decode_to_slice(&job, &mut hash)
@@ -123,7 +123,7 @@ mod tests {
         let table = dir.path().join("table.csv");
         std::fs::write(&table, "age,stay,returned\n1,2,yes\n").unwrap();
         let message = format!("{:#}", read_job_hash(&table).unwrap_err());
-        assert!(message.contains("table.csv is not the file of an exported model"), "{message}");
+        assert!(message.contains("table.csv is not an exported model file"), "{message}");
         assert_eq!(message.matches("too large").count(), 1, "{message}");
     }
 }

@@ -74,7 +74,7 @@ fn check_output_path(file: &Path) -> anyhow::Result<()> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder_exists = folder.is_none_or(Path::is_dir);
     ensure!(folder_exists, "{}: there is no such folder; create it first", file.display());
-    ensure!(!file.is_dir(), "{} is a folder: name a file in it", file.display());
+    ensure!(!file.is_dir(), "{} is a folder: specify a file path", file.display());
     Ok(())
 }
 

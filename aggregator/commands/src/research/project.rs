@@ -84,12 +84,12 @@ impl ProjectCommand {
                     StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
                 let project = Project::from_toml(&text, &requester).map_err(|problem| {
                     let file = file.display();
-                    anyhow!("{file}: {problem}\n`aggregator project create --new` prints a project to fill in")
+                    anyhow!("{file}: {problem}\n`aggregator project create --new` prints a template")
                 })?;
                 change(target, ProjectChange::Create(text)).await?;
                 let name = project.name;
                 println_hint!(
-                    "project {name} is created; `aggregator project show {name}` lists who has joined"
+                    "project {name} was created; `aggregator project show {name}` lists who has joined"
                 );
             }
             Self::List { json } => {

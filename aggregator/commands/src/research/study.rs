@@ -122,7 +122,7 @@ fn read_study(file: &Path) -> anyhow::Result<Study> {
     let requester = StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
     let path_text = file.display();
     Study::from_toml(&text, requester).map_err(|error| {
-        anyhow!("{path_text}: {error}\n`aggregator study request --new` prints a study to fill in")
+        anyhow!("{path_text}: {error}\n`aggregator study request --new` prints a template")
     })
 }
 

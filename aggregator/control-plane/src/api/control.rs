@@ -296,7 +296,7 @@ impl Control for ControlService {
             && !job.spec().map_err(OperationError::from)?.is_query()
         {
             let problem = format!(
-                "job {} trains a model: its evidence is for an operator or an auditor, so that a job's author is not \
+                "job {} trains a model: its evidence is available only to an operator or an auditor, so that a job's author is not \
                  its verifier. Researchers get the evidence of queries",
                 job.id
             );

@@ -76,7 +76,7 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     ];
     allowed.extend(limits.exact_analyses.then(|| "analyses without noise".to_owned()));
     allowed.extend(limits.agency_effects.then(|| "agency effects".to_owned()));
-    allowed.extend(limits.project_required.then(|| "only in projects".to_owned()));
+    allowed.extend(limits.project_required.then(|| "only jobs that belong to a project".to_owned()));
     lines.push(("allows", allowed.join("; ")));
     let Limits { max_parameters, max_local_epochs, max_cells, .. } = limits;
     let sizes = format!(
@@ -87,14 +87,14 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     lines.push((
         "colluders",
         format!(
-            "a job must tolerate at least {colluders} and at least {percent:.0} % of its agencies"
+            "a job must tolerate collusion by at least {colluders} and at least {percent:.0} % of its agencies"
         ),
     ));
     if let Some(Budget { epsilon, delta, .. }) = limits.budget {
         let epsilon_per_year = limits.max_epsilon_per_year;
         lines.push((
             "budget",
-            format!("epsilon {epsilon} at delta {delta:e}, at most {epsilon_per_year} a year"),
+            format!("epsilon {epsilon} at delta {delta:e}, at most epsilon {epsilon_per_year} per year"),
         ));
     }
     lines.extend(
@@ -110,7 +110,7 @@ pub fn summary(limits: &Limits) -> String {
     }
     let Limits { max_epsilon_per_job, max_delta, max_rounds, min_survivors, .. } = limits;
     format!(
-        "at most epsilon {max_epsilon_per_job}, delta {max_delta:e} and {max_rounds} rounds a job; sums of at least \
+        "at most epsilon {max_epsilon_per_job}, delta {max_delta:e} and {max_rounds} rounds per job; sums over at least \
          {min_survivors} agencies"
     )
 }

@@ -184,7 +184,7 @@ impl DataDir {
         let old_path = names
             .take(1000)
             .find(|old_path| !old_path.exists())
-            .context("too many old databases")?;
+            .context("the data directory has too many old database files (*.moved-N)")?;
         let swap = || {
             for suffix in ["-wal", "-shm", ""] {
                 if_exists(std::fs::rename(
@@ -232,7 +232,7 @@ impl DataDir {
         let path = self.database();
         ensure!(
             path.exists(),
-            "{} is missing: agencies, jobs and logs are in it. Put the file back, or restore the newest backup with \
+            "{} is missing: this database holds the agencies, jobs and logs. Put the file back, or restore the newest backup with \
              `aggregator backup restore`",
             path.display()
         );

@@ -93,7 +93,7 @@ pub fn cluster_warnings(processes: &[Process]) -> Vec<String> {
         let oldest_name = &oldest.name;
         if *authority != oldest.authority {
             warnings.push(format!(
-                "{name} and {oldest_name} trust different authorities: copy the files ca*.pem from the process that \
+                "{name} and {oldest_name} trust different certificate authorities: copy the files ca*.pem from the process that \
                  changed them last"
             ));
         }

@@ -95,7 +95,7 @@ pub async fn name_reuse_warnings(
             match existing_user {
                 None => Vec::new(),
                 Some(Person { revoked_at: Some(at), .. }) => vec![format!(
-                    "another user had the name {name} until {}. This token's user starts afresh, without the earlier \
+                    "another user had the name {name} until {}. This token creates a new user, who does not own the earlier \
                      studies and jobs",
                     format_utc_date(at)
                 )],
@@ -150,7 +150,7 @@ async fn revoke_one(
     let (target, certificates, notes) = match revocation {
         Revoke::Member { member, keep_jobs } => {
             let name = member.to_string();
-            let why = format!("{name}, who had submitted it, has no access any more");
+            let why = format!("{name}, who submitted the job, no longer has access");
             let code = reasons::encode(&EndReason::Other).unwrap_or_default();
             let end_jobs = (!keep_jobs).then_some((why.as_str(), code.as_str()));
             let Some(affected) = store.revoke(&name, end_jobs, now).await? else {
@@ -209,7 +209,7 @@ fn describe_affected_work(affected: &OrphanedWork, keep_jobs: bool) -> Vec<Text>
     };
     let study = |hash: &[u8; 32]| format!("{:.SHORT_HASH_DIGITS$}", hex::encode(hash));
     let (outcome, hint) = if keep_jobs {
-        ("keep running", "`aggregator job cancel` ends one")
+        ("keep running", "`aggregator job cancel` ends a job")
     } else {
         ("have ended", "`aggregator job submit --from-job` continues from such a job's model")
     };
@@ -276,7 +276,7 @@ mod tests {
         assert!(notes.contains(&job_id) && notes.contains(&study[..SHORT_HASH_DIGITS]), "{notes}");
         let status =
             queue::status(&crate::view::View::unrestricted(&store), &job_id).await.unwrap();
-        assert!(status.reason.contains("researcher/ada, who had submitted it"), "{status:?}");
+        assert!(status.reason.contains("researcher/ada, who submitted the job"), "{status:?}");
         let audit_log = store.audit_log().await.unwrap().join("\n");
         assert!(
             audit_log.contains("job-cancelled") && audit_log.contains("access-ended"),
@@ -284,7 +284,7 @@ mod tests {
         );
 
         let notes = join_notes(&name_reuse_warnings(&store, &ada).await.unwrap());
-        assert!(notes.contains("starts afresh"), "{notes}");
+        assert!(notes.contains("creates a new user"), "{notes}");
         store.admit_person(name, unix_now()).await.unwrap();
         let study_status =
             studies::status(&crate::view::View::unrestricted(&store), &study).await.unwrap();

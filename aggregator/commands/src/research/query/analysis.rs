@@ -98,7 +98,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         schema.agencies.retain(|(name, _)| verified_answer.spec().agencies.contains(name));
         let suffix = if is_stored {
             format!(
-                "{}: the stored sums of {}, at no further cost. --again reruns the analysis.",
+                "{}: reused the stored sums from {}, at no further cost. --again reruns the analysis.",
                 verified_answer.job,
                 verified_answer.day()
             )
@@ -140,7 +140,7 @@ pub(super) fn finish(
     };
     let mut report = report(outcome).map_err(|error| {
         anyhow::anyhow!(
-            "{error:#}\nThe sums are stored as job {job}, so the same request costs nothing more"
+            "{error:#}\nThe sums are stored as job {job}, so repeating the request uses no further privacy budget"
         )
     })?;
     report.warnings.extend(mixed_units(verified_answer.spec(), catalogue));

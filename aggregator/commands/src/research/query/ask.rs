@@ -174,7 +174,7 @@ pub(super) fn report_omitted_agencies(
 ) {
     for why in prepared_query.omission_reasons(agencies) {
         if !printed_notes.contains(&why) {
-            eprintln!("note: without {why}");
+            eprintln!("note: the query runs without {why}");
             printed_notes.insert(why);
         }
     }

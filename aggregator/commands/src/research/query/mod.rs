@@ -131,7 +131,7 @@ impl Query {
         let suffix = if is_stored {
             let day = verified_answer.day();
             format!(
-                "{job}: the stored answer of {day}, at no further cost. --again reruns the query."
+                "{job}: reused the stored answer from {day}, at no further cost. --again reruns the query."
             )
         } else {
             format!("{job}, {:.1} s.", started.elapsed().as_secs_f64())
@@ -194,7 +194,7 @@ impl Query {
             0 => {}
             failed => {
                 eprintln!(
-                    "note: it took {} attempts, each costing at most the stated privacy budget",
+                    "note: the query took {} attempts, each costing at most the stated privacy budget",
                     failed + 1
                 )
             }
