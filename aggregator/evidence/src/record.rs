@@ -223,7 +223,7 @@ impl JobLogReader {
             return if matches_manifest { Ok(()) } else { Err(mismatch_message.into()) };
         }
         if job_log.end.is_some() {
-            return Err(format!("line {}: an entry after the end", entry.sequence + 1));
+            return Err(format!("line {}: unexpected entry after the end of the job", entry.sequence + 1));
         }
         match entry.kind.as_str() {
             KIND_UNMASKED if entry.sequence == 1 => {
@@ -318,7 +318,7 @@ mod tests {
         assert!(error(&[(KIND_MANIFEST, json!({"a": 2}))]).contains("another job"));
         assert!(error(&[end()]).contains("another job"));
         assert!(error(&[manifest(), ("party", json!({}))]).contains("line 2: unknown entry kind"));
-        assert!(error(&[manifest(), end(), end()]).contains("line 3: an entry after the end"));
+        assert!(error(&[manifest(), end(), end()]).contains("line 3: unexpected entry after the end of the job"));
         let (kind, mut body) = end();
         body["extra"] = json!(1);
         assert!(error(&[manifest(), (kind, body)]).contains("extra"));

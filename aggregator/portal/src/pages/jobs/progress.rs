@@ -210,7 +210,7 @@ mod tests {
         };
         let page = agencies(&["nih".into(), "va".into()], &running, Some(&metrics)).into_string();
         let parts =
-            [">va<", ">0 of 25<", "not participating: &lt;refused&gt;", ">24 of 25<", "participating"];
+            [">va<", ">0 of 25<", "not participating: &lt;refused&gt;", ">24 of 25<", "participating<"];
         assert!(parts.map(|part| page.find(part).unwrap()).is_sorted(), "{page}");
         assert!(!page.contains("not connected"), "{page}");
         let text = "any wording".to_owned();
