@@ -85,10 +85,10 @@ pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageCont
         section {
             h2 { "Jobs and queries" }
             @if found.jobs.is_empty() { p { "The project has no jobs yet." } } @else {
-                (Table::new_text("Jobs of the project, the newest first", ["job", "purpose", "status", "submitted by"])
+                (Table::new_text("Jobs of the project, newest first", ["job", "purpose", "status", "submitted by"])
                     .rows(found.jobs.iter().map(job)))
             }
-            @if found.matching > MAX_JOBS { p { "Earlier ones are among " a href="/jobs" { "all jobs" } "." } }
+            @if found.matching > MAX_JOBS { p { "For earlier jobs, see " a href="/jobs" { "all jobs" } "." } }
         }
         @if !project.is_over && visitor.may_open("/ask") {
             form action="/ask" {

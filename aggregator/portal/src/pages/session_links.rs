@@ -37,7 +37,7 @@ pub async fn redeem(
         |text: &str| ErrorPage::new(StatusCode::FORBIDDEN, "You are not signed in", text);
     let Some(member) = links::redeem_link(&visitor.portal.store, &secret).await? else {
         return Err(forbidden(
-            "This link was used before, or is too old: each works once. Get another one.",
+            "This link was used before or has expired: each link works only once. Request a new link.",
         ));
     };
     if visitor.portal.revocations.ends_session(&member, SystemTime::now()) {

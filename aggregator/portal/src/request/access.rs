@@ -68,7 +68,7 @@ pub const PAGES: &[Rule] = &[
         "/ask",
         Audience::CallersOf(SUBMIT),
         "Run query",
-        "Run an SQL query at all agencies that have a dataset, and see first what it costs.",
+        "Run an SQL query at all agencies that have a dataset, with a preview of the privacy cost.",
     ),
     // An answer is computed from its query's evidence, which every role may fetch.
     unlisted("/answers/{job}", Audience::CallersOf(EVIDENCE)),
@@ -78,7 +78,7 @@ pub const PAGES: &[Rule] = &[
         "/train",
         Audience::CallersOf(SUBMIT),
         "Train",
-        "Train a model on a dataset, from a form or a job file, and see first what it costs.",
+        "Train a model on a dataset, from a form or a job file, with a preview of the privacy cost.",
     ),
     unlisted("/train/file", Audience::CallersOf(SUBMIT)),
     unlisted("/train/submit", Audience::CallersOf(SUBMIT)),
@@ -86,7 +86,7 @@ pub const PAGES: &[Rule] = &[
         "/projects",
         Audience::CallersOf(PROJECTS),
         "Projects",
-        "See whom you work with, which agencies have joined, and what was done.",
+        "See each project's members, agencies, studies and jobs.",
     ),
     unlisted("/projects/{project}", Audience::CallersOf(PROJECTS)),
     section(

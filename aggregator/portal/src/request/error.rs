@@ -57,7 +57,7 @@ impl From<PortalError> for ErrorPage {
         match portal_error {
             PortalError::Field(FieldError { problem, .. }) => {
                 let main = html! { p.problem.text { (problem) } };
-                Self::with_content(StatusCode::CONFLICT, "This is not possible now", main)
+                Self::with_content(StatusCode::CONFLICT, "Request refused", main)
             }
             PortalError::Other(problem) => problem,
         }

@@ -65,7 +65,7 @@ impl ErrorPage {
     /// Logs an internal error and creates a page without its details.
     pub fn internal(error: &dyn std::fmt::Display) -> Self {
         tracing::error!("cannot render a portal page: {error}");
-        let text = "The aggregator cannot show this page now. Its log says why; try again later.";
+        let text = "The aggregator cannot show this page now. The cause is in the aggregator's log; try again later.";
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "Temporarily unavailable", text)
     }
 }
@@ -82,10 +82,10 @@ impl From<OperationError> for ErrorPage {
         match error {
             OperationError::Unknown(_) => Self::not_found(&text),
             OperationError::Invalid(_) | OperationError::InvalidField { .. } => {
-                Self::new(StatusCode::BAD_REQUEST, "This is not possible", &text)
+                Self::new(StatusCode::BAD_REQUEST, "Invalid request", &text)
             }
             OperationError::Refused(_) => {
-                Self::new(StatusCode::CONFLICT, "This is not possible now", &text)
+                Self::new(StatusCode::CONFLICT, "Request refused", &text)
             }
             OperationError::Store(error) => error.into(),
         }

@@ -124,7 +124,7 @@ pub fn decode_job_file(bytes: &[u8]) -> Result<String, String> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, odd) = rest.as_chunks::<2>();
         let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-        let damaged = "the file begins as UTF-16 and is damaged: save it again as UTF-8";
+        let damaged = "the file has a UTF-16 byte order mark, but is not valid UTF-16: save it again as UTF-8";
         text.ok().filter(|_| odd.is_empty()).ok_or_else(|| damaged.to_owned())
     };
     let not_text =
@@ -161,7 +161,7 @@ fn too_large() -> String {
 }
 
 fn not_from_this_session() -> ErrorPage {
-    let text = "The form was not sent from a page of this session, or did not arrive whole. Open its page again.";
+    let text = "The form was not sent from a page of this session, or the upload was incomplete. Open its page again.";
     ErrorPage::new(StatusCode::FORBIDDEN, "Nothing was changed", text)
 }
 

@@ -74,7 +74,7 @@ impl Member {
         loop {
             let serve_one_lease = async {
                 serve(listener).await?;
-                tracing::error!("this process takes no connections until its lease is renewed");
+                tracing::error!("this process accepts no connections until its lease is renewed");
                 self.cluster.wait_for_lease().await;
                 anyhow::Ok(listen_again(address).await)
             };
@@ -99,7 +99,7 @@ async fn listen_again(address: SocketAddr) -> TcpListener {
     loop {
         match TcpListener::bind(address).await {
             Ok(listener) => {
-                tracing::info!(listen = %address, "this process takes connections again");
+                tracing::info!(listen = %address, "this process accepts connections again");
                 return listener;
             }
             Err(error) => tracing::warn!(%error, "cannot listen on {address} again"),

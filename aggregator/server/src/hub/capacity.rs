@@ -76,7 +76,7 @@ impl<'a> CapacityTracker<'a> {
             let jobs_ahead = self.jobs_by_agency.get(&(agency.as_str(), job.is_query))?;
             let first = jobs_ahead.first().filter(|_| jobs_ahead.len() >= max_jobs)?;
             Some(format!(
-                "job {first} runs first: {agency} has reached its limit of {max_jobs} at a time"
+                "job {first} runs first: {agency} has reached its concurrent job limit of {max_jobs}"
             ))
         });
         // A waiting query reserves no slot here. Queries start one at a time, and each occupies its agencies' query
@@ -116,7 +116,7 @@ impl<'a> CapacityTracker<'a> {
         let (needed_mib, limit_mib) = (needed.div_ceil(1 << 20), memory >> 20);
         (needed > memory).then(|| {
             format!(
-                "job {first} runs first: together with the running jobs, this one would need {needed_mib} MiB of \
+                "job {first} runs first: together with the running jobs, this job would need {needed_mib} MiB of \
                  memory, but the limit is {limit_mib} MiB (`capacity.memory_mib`)"
             )
         })
@@ -156,8 +156,8 @@ mod tests {
         let expected = [
             "",
             "",
-            "job 1 runs first: b has reached its limit of 2 at a time",
-            "job 3 runs first: d has reached its limit of 1 at a time",
+            "job 1 runs first: b has reached its concurrent job limit of 2",
+            "job 3 runs first: d has reached its concurrent job limit of 1",
         ];
         assert_eq!(admission_results(9, &all), expected);
     }

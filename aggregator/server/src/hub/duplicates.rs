@@ -57,7 +57,7 @@ impl Hub {
         if let Some(shortfall) =
             ledger_heads::describe_ledger_lag(hello, known).filter(|_| is_other_process)
         {
-            let why = format!("which continues because this one's {shortfall}");
+            let why = format!("that stays connected because this node's {shortfall}");
             let text = self.duplicates.duplicate_message(agency, address, &why);
             return Err((SessionRefusalCode::Replaced, text));
         }
@@ -80,9 +80,9 @@ impl DuplicateNodes {
         address: &str,
         live: bool,
     ) -> Result<String, String> {
-        let replacement_message = || "a newer session of this agency".to_owned();
+        let replacement_message = || "a newer session of this agency has connected".to_owned();
         let Some(process) = process else { return Ok(replacement_message()) };
-        let later_start_reason = "that started later, which continues";
+        let later_start_reason = "that started later and stays connected";
         let before = self.newest.get(agency).filter(|_| live);
         if before.is_some_and(|(newest, _)| process < *newest) {
             return Err(self.duplicate_message(agency, address, later_start_reason));
@@ -99,7 +99,7 @@ impl DuplicateNodes {
     fn duplicate_message(&self, agency: &str, address: &str, why: &str) -> String {
         let other = self.newest.get(agency).map_or("?", |(_, other)| other);
         format!(
-            "two copies of the data directory of {agency} run: this one at {address}, and one at {other} {why}. Stop \
+            "two copies of the data directory of {agency} are in use: by this node at {address}, and by a node at {other} {why}. Stop \
              the unwanted copy permanently"
         )
     }
@@ -117,14 +117,14 @@ mod tests {
         };
         // The node connects, reconnects, and restarts.
         for (process, live) in [(1, false), (1, true), (2, false)] {
-            assert_eq!(admit(process, live).unwrap(), "a newer session of this agency");
+            assert_eq!(admit(process, live).unwrap(), "a newer session of this agency has connected");
         }
         // A copy takes over. The replaced process receives the reason, and again on each reconnection.
         for text in
             [admit(3, true).unwrap(), admit(2, true).unwrap_err(), admit(2, true).unwrap_err()]
         {
             assert!(
-                text.contains("this one at 10.0.0.2")
+                text.contains("this node at 10.0.0.2")
                     && text.contains("10.0.0.3 that started later"),
                 "{text}"
             );

@@ -13,7 +13,7 @@ use super::Hub;
 
 /// Builds the end-of-job frame for a node that missed the original.
 pub(super) fn job_end_frame(job: [u8; 32]) -> ToNode {
-    let text = Text::clipped("this job is over at the aggregator");
+    let text = Text::clipped("this job has already ended at the aggregator");
     ToNode::JobEnd(JobEnd { job, outcome: JobOutcome::Stopped, text, certificate: None })
 }
 

@@ -41,7 +41,7 @@ impl StudyDelivery {
             (true, None) => "has closed it or has lost their role",
             (true, Some(_)) => "has closed it or has left its project",
         };
-        self.ended = Some(Text::clipped(format!("{who}, who requested it, {what}")));
+        self.ended = Some(Text::clipped(format!("{who}, who requested the study, {what}")));
     }
 }
 

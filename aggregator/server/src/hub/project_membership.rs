@@ -79,7 +79,7 @@ impl Hub {
                 ),
             })
         } else {
-            ProjectBlocker::Over(format!("project {name} is over"))
+            ProjectBlocker::Over(format!("project {name} has ended"))
         }))
     }
 }

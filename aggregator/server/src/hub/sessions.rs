@@ -110,15 +110,14 @@ impl Hub {
             Ok(known_head) => known_head,
             Err(error) => {
                 tracing::warn!(%agency, %error, "the agency's last known ledger head cannot be read");
-                let text = "the aggregator cannot read its own state now; this node tries again";
+                let text = "the aggregator cannot read its own state now; this node will retry";
                 session.refuse(SessionRefusalCode::Busy, text);
                 return Ok(());
             }
         };
         if self.must_compare_ledger(agency, hello, known_head) {
             ledger_heads::send_known_head(agency, hello, known_head, frames);
-            let text = "another node of this agency is connected: this one compares its budget ledger with the other's, and \
-             reconnects";
+            let text = "another node of this agency is connected: this node compares its budget ledger with the other node's, and reconnects";
             session.refuse(SessionRefusalCode::Busy, text);
             return Ok(());
         }

@@ -289,7 +289,7 @@ fn foreign_certificate(member: &Member, peer: Option<&PeerInfo>) -> Result<NewCe
             Ok(certificate_row(&member.to_string(), certificate, FOREIGN_ISSUER, None))
         }
         Some((presented, _)) => Err(Status::permission_denied(format!(
-            "the token is for {member}, the certificate of this connection is {presented}'s"
+            "the token is for {member}, but the certificate of this connection belongs to {presented}"
         ))),
         None => Err(Status::invalid_argument(format!(
             "the client sent neither a certificate request nor a certificate from an authority that \

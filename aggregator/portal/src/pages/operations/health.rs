@@ -117,7 +117,7 @@ pub fn certificates(state: &Operations, now: i64) -> Markup {
             h2 { "Certificates that expire soon" }
             @if expiring.is_empty() { p { "No certificate is close to expiry." } } @else {
                 (table("Certificates, by expiry date", &columns, &rows))
-                (omitted(expiring.len(), "`aggregator certificate list` shows all."))
+                (omitted(expiring.len(), "`aggregator certificate list` shows all certificates."))
             }
             @for certificate in later.filter(|certificate| !matches!(certificate.holder, Holder::Member(_))) {
                 p.note { "The certificate of " (certificate.holder.to_string()) " is valid until " (format_utc_date(certificate.ends)) "." }
@@ -130,8 +130,8 @@ pub fn certificates(state: &Operations, now: i64) -> Markup {
 fn renewal(holder: &Holder) -> &'static str {
     match holder {
         // A person is named `role/name`; an agency's name has no slash.
-        Holder::Member(name) if name.contains('/') => "The person's next command renews it.",
-        Holder::Member(_) => "A running node renews it; `agency-node renew` does so at once.",
+        Holder::Member(name) if name.contains('/') => "The user's next command renews the certificate.",
+        Holder::Member(_) => "A running node renews the certificate automatically; `agency-node renew` does so at once.",
         Holder::Portal => "Replace the files that `portal.certificate` and `portal.key` name.",
         Holder::Authority => "`aggregator ca rotate` begins the replacement.",
     }

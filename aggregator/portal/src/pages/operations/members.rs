@@ -70,7 +70,7 @@ pub fn people(all: &[PersonState], search: &str) -> Markup {
         };
         let account = person.account.as_ref();
         let sign_in = account
-            .map(|one| format!("single sign-on, last on {}", format_utc_date(one.signed_in_at)));
+            .map(|one| format!("single sign-on, last used on {}", format_utc_date(one.signed_in_at)));
         vec![
             html! { div { (nowrap(&person.member)) div.note { (person.description) } } },
             badge(tone, state),
@@ -84,7 +84,7 @@ pub fn people(all: &[PersonState], search: &str) -> Markup {
         Column::Name("since"),
         Column::Text("sign-in"),
     ];
-    let commands = "`aggregator role token` gives a role, and `aggregator role revoke` ends one.";
+    let commands = "`aggregator role token` grants a role, and `aggregator role revoke` revokes one.";
     section("People", &columns, &found, row, commands)
 }
 

@@ -22,7 +22,7 @@ use crate::request::page_content::{self, ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
 /// The label of the button that repeats a query.
-pub const REPEAT_LABEL: &str = "Run again, at the full cost";
+pub const REPEAT_LABEL: &str = "Run again, at the full privacy cost";
 
 /// Renders the page, which refreshes itself until the query ends.
 ///

@@ -209,12 +209,11 @@ fn form(
     let within = Field {
         name: "within",
         label: "Accuracy in rows",
-        hint: "A count is this accurate with 95 % probability. Leave it empty for the default noise.",
+        hint: "The noise changes a count by at most this many rows, with 95 % probability. Leave empty for the default noise.",
         value: &input.within,
     };
     let noise_hint = format!(
-        "The default is {DEFAULT_NOISE} if this field and the accuracy are both empty. Twice the noise costs a \
-         quarter as much and doubles the error."
+        "The default is {DEFAULT_NOISE} if this field and the accuracy are both empty. Twice the noise costs a quarter as much privacy budget and doubles the error."
     );
     let noise = Field {
         name: "noise",
@@ -283,7 +282,7 @@ fn highlight_error(sql: &str, (line, character): (u64, u64)) -> Option<Markup> {
     let (word, after) = rest.split_at(end);
     Some(html! {
         p.note { "The error is at the marked position:" }
-        pre.text { (before) mark { (if word.is_empty() { "(the end)" } else { word }) } (after) }
+        pre.text { (before) mark { (if word.is_empty() { "(end of query)" } else { word }) } (after) }
     })
 }
 
@@ -320,7 +319,7 @@ mod tests {
         assert!(marked(sql, (2, 7)).contains("  AVG(<mark>delya</mark>) &lt;b FROM"));
         assert!(marked(sql, (2, 14)).contains("<mark>&lt;</mark>b FROM"));
         assert!(marked("SELECT \u{e4}", (1, 8)).contains("<mark>\u{e4}</mark>"));
-        assert!(marked("SELECT", (1, 99)).contains("SELECT<mark>(the end)</mark>"));
+        assert!(marked("SELECT", (1, 99)).contains("SELECT<mark>(end of query)</mark>"));
         assert_eq!(marked(sql, (9, 1)) + &marked(sql, (0, 0)), "");
     }
 

@@ -13,7 +13,7 @@ pub fn costs(new_query: &NewQuery) -> Markup {
     html! {
         @for line in &forecast.description { p { (line) } }
         p { "Cost to each agency: " (forecast.cost.to_string()) "." }
-        (cells("How accurate the answer will be", &show::widths(forecast)))
+        (cells("Expected accuracy", &show::widths(forecast)))
         @for warning in warnings { p.problem { (warning) "." } }
         @if let Some(roster_warning) = few_agencies_warning(spec.agencies.len()) { p.problem { "Note: " (roster_warning) "." } }
         @if !omitted.is_empty() {

@@ -175,7 +175,7 @@ fn fields(draft: &StudyForm, mistakes: &[Mistake]) -> Markup {
     html! {
         (line("title", "Title", "What the study is called, in a few words.", &draft.title))
         (field_with_error(purpose, problem("purpose"), |field| field.text_area(5)))
-        (line("dataset", "Dataset", "Its name in the catalogue without the agency, as in flights.", &draft.dataset))
+        (line("dataset", "Dataset", "The dataset's name in the catalogue, without the agency, such as flights.", &draft.dataset))
         (line(
             "columns",
             "Columns",
@@ -229,9 +229,7 @@ fn commercial(input: &str) -> Markup {
 fn operations(input: &[String], problem: Option<&str>) -> Markup {
     let is_ticked = |name: &str| input.iter().any(|one| one == name);
     let choices = Operation::ALL.map(|kind| (kind.name(), kind.name(), is_ticked(kind.name())));
-    let about = "Tick query for SQL queries. For a model, tick training, usually also statistics, and evaluation if \
-        the model is measured during training. Comparing groups of people needs fairness, and attributing a fairness \
-        gap to agencies needs direction and attribution. Jobs that compute anything else are refused.";
+    let about = "Tick \"query\" for SQL queries. For a model, tick \"training\", usually also \"statistics\", and \"evaluation\" if the model is evaluated during training. Comparing groups of people needs \"fairness\", and attributing a fairness gap to agencies needs \"direction\" and \"attribution\". Jobs that compute anything else are refused.";
     mark_invalid(
         problem,
         &checkboxes("operations", "Permitted operations", &hint(problem, about), &choices),

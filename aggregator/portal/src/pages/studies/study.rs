@@ -56,7 +56,7 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
     Ok(PageContent::new(study.study.title.clone(), main))
 }
 
-/// The jobs that name a study, the newest first, and whether each is a query.
+/// The jobs that name a study, newest first, and whether each is a query.
 async fn jobs(view: &View, hash: &str) -> Result<Vec<(JobStatus, bool)>, OperationError> {
     let (jobs, positions) = (view.jobs_containing(hash).await?, QueuePositions::load(view).await?);
     let to_entry = |job: &StoredJob| {
@@ -72,6 +72,6 @@ fn list(jobs: &[(JobStatus, bool)]) -> Table {
         let address = format!("/{section}/{}", status.id);
         [Text::link(&status.id, address), Text::from(status.describe_state())]
     };
-    let table = Table::new_text("Jobs of the study, the newest first", ["job", "status"]);
+    let table = Table::new_text("Jobs of the study, newest first", ["job", "status"]);
     table.rows(jobs.iter().map(row))
 }

@@ -184,7 +184,7 @@ fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
             }
         }
         p {
-            "The " a href="/catalogue" { "catalogue" } " describes each dataset. For networks of your own, language \
+            "The " a href="/catalogue" { "catalogue" } " describes each dataset. For custom neural networks, language \
              models and all other settings, " a href=(FILE) { "upload a job file" } "."
         }
     }
@@ -240,7 +240,7 @@ impl Form<'_> {
         );
         let curve = [(
             "yes",
-            "Measure the model during training",
+            "Evaluate the model during training",
             self.choices.values("curve").next().is_some(),
         )];
         let epsilon = "The privacy budget that the job spends at each agency: more gives a better model. Leave it empty for the \
@@ -269,7 +269,7 @@ impl Form<'_> {
         let families = [
             ("", "Boosted trees, unless policies exclude them"),
             ("mlp", "Neural network"),
-            ("cox", "Cox model, for times to an event"),
+            ("cox", "Cox model, for time-to-event data"),
         ];
         let kinds = [
             ("", "Inferred from the dataset cards"),
@@ -279,9 +279,9 @@ impl Form<'_> {
         ];
         let numbers = self.column_list("None", |column| column.number.is_some());
         let positive = "The target's value whose probability is predicted, or that marks the event (--positive, --event).";
-        let duration = "How long each record was followed, if the model is to predict when the target happens (--duration).";
+        let duration = "For a survival model: the column with each record's follow-up time (--duration).";
         let exposure =
-            "For a count: the column with the time or amount in which it was counted (--exposure).";
+            "For a count target: the column with the time or amount over which events were counted (--exposure).";
         let person = "Needed where budgets protect persons with several records. Ask the contact on the dataset card for the \
          column's name (--person).";
         html! {
@@ -289,7 +289,7 @@ impl Form<'_> {
                 summary { "Further settings" }
                 p.note { "Messages name these settings by their command-line options, which are given in brackets." }
                 (self.field("family", "Model", "The model family (--family).", |field| field.select(&families)))
-                (self.field("kind", "Kind of target", "What the target holds (--kind).", |field| field.select(&kinds)))
+                (self.field("kind", "Kind of target", "The type of values in the target column (--kind).", |field| field.select(&kinds)))
                 (self.field("positive", "Positive value", positive, |field| field.text_input()))
                 (self.field("duration", "Duration", duration, |field| field.select(&numbers)))
                 (self.field("exposure", "Exposure", exposure, |field| field.select(&numbers)))

@@ -47,9 +47,9 @@ pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &s
         div id=(ANCHOR) {
             @if is_refused {
                 section.attention {
-                    h2 { "Why it would be refused" }
+                    h2 { "Why the job would be refused" }
                     ul { @for refusal in &preview.refusals { li { (refusal) } } }
-                    p { "Nothing was submitted and nothing was spent. Change the job above and check it again." }
+                    p { "Nothing was submitted and no privacy budget was spent. Change the job above and check it again." }
                 }
             }
             section {
@@ -59,7 +59,7 @@ pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &s
                 h3 { "Notes" }
                 ul { @for note in notes { li { (note.strip_prefix("note: ").unwrap_or(note)) } } }
                 @if let Some(id) = &review.duplicate {
-                    p { "You have submitted this job already: " a href={ "/jobs/" (id) } { "follow it" } "." }
+                    p { "You have submitted this job already: " a href={ "/jobs/" (id) } { "view its status" } "." }
                 } @else if !is_refused {
                     p.note { "No refusal is expected. Agencies may have limits that they do not publish, and decide for themselves." }
                     (upload::form(SUBMIT, token, &hidden_fields(&shown), &button))

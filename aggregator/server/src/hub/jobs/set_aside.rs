@@ -222,7 +222,7 @@ fn describe_failure(id: &str, error: &anyhow::Error) -> (PauseReason, String) {
             )
         }
         Some(_) => format!(
-            "the job's stored state cannot be read, and the aggregator's log says why. The job resumes when an \
+            "the job's stored state cannot be read; see the aggregator's log. The job resumes when an \
              operator has fixed the cause; `aggregator job cancel {id}` ends the job"
         ),
         None => format!("{error:#}"),

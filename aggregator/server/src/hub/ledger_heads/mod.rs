@@ -114,7 +114,7 @@ impl Hub {
         }
         let since = is_outdated.then(tributary_control_plane::unix_now);
         if let Err(error) = self.store.set_ledger_outdated(agency, since).await {
-            tracing::debug!(%agency, %error, "cannot store that the node refuses to connect");
+            tracing::debug!(%agency, %error, "cannot record the node's refusal to connect");
         }
     }
 
@@ -186,7 +186,7 @@ pub(super) fn send_known_head(
     if let Some(description) = &ledger_lag {
         tracing::warn!(
             %agency,
-            "the node's {description}: the agency runs an older or different state. Its node joins no job until the \
+            "the node's {description}: the agency uses an older or different data directory. Its node joins no job until the \
              agency resolves this"
         );
     }
