@@ -97,7 +97,7 @@ mod tests {
             check_output_path(&valid_path).unwrap();
         }
         for (out, expected_text) in
-            [("none/model.safetensors", "no such folder"), ("", "name a file")]
+            [("none/model.safetensors", "no such folder"), ("", "specify a file path")]
         {
             let message = check_output_path(&dir.path().join(out)).unwrap_err().to_string();
             assert!(message.contains(expected_text), "{message}");
