@@ -167,8 +167,8 @@ async fn end_work_of(
             !projects.iter().any(|(visible_project, _)| visible_project.name == *name)
         });
         let cause = match lost_project {
-            _ if has_lost_role => "the end of its submitter's role".to_owned(),
-            Some(project) => format!("its submitter's leaving project {project}"),
+            _ if has_lost_role => "the removal of its submitter's role".to_owned(),
+            Some(project) => format!("the removal of its submitter from project {project}"),
             None => continue,
         };
         match id {

@@ -26,7 +26,7 @@ pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
         return None;
     }
     let note = downgrade_note(
-        &format!("the software of {} is older", short_list(&older_agencies)),
+        &format!("the software of {} is older than the aggregator's", short_list(&older_agencies)),
         spec,
         &limited_spec,
     );
@@ -86,14 +86,14 @@ pub fn limit_to_older_aggregator(spec: &mut JobSpec) -> Option<String> {
     // An older aggregator does not report the manifest versions that it and its agencies support. Assume a version
     // before 12, under which the privacy costs of evaluations and training add up.
     spec.assume_sequential_composition();
-    downgrade_note("the aggregator's software is older", &before, spec)
+    downgrade_note("the aggregator's software is older than this client", &before, spec)
 }
 
 /// Fills in the tree settings that the job file omits, with the values of `parent_spec`, the job that is continued.
 pub fn inherit(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<String> {
     let before = spec.clone();
     spec.inherit_defaults_from(parent_spec);
-    downgrade_note("the starting point is a model of an older kind", &before, spec)
+    downgrade_note("the starting model was trained with older defaults", &before, spec)
 }
 
 /// Returns a note on the defaults that the job lost between `before` and `after`, or `None` if it lost none.

@@ -148,7 +148,7 @@ pub async fn initial_status(view: &View, id: &str) -> Result<Vec<String>, Operat
                 let jobs_ahead = status(view, id).await?.before;
                 if !jobs_ahead.is_empty() {
                     notes
-                        .push(format!("note: ahead of it in the queue: {}", jobs_ahead.join(", ")));
+                        .push(format!("note: jobs ahead in the queue: {}", jobs_ahead.join(", ")));
                 }
                 return Ok(notes);
             }
@@ -193,7 +193,7 @@ pub async fn arrange_job(
     if !is_applied {
         let requirement = match arrangement {
             Arrangement::Retire => {
-                "only a job that has ended can be retired (`aggregator job cancel` ends one)"
+                "only a job that has ended can be retired (`aggregator job cancel` ends a job)"
             }
             _ => "only a waiting job has a place in the queue",
         };

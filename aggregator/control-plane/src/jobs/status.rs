@@ -352,7 +352,7 @@ impl JobStatus {
                 ("step", format!("{}, attempt {}", self.step, self.attempt)),
                 ("waiting for", self.waiting_for.join(", ")),
                 ("not connected", self.missing.join(", ")),
-                ("not answered", self.asked.join(", ")),
+                ("no reply from", self.asked.join(", ")),
             ]);
         }
         let sits_out = self.sits_out.iter();

@@ -92,7 +92,7 @@ pub async fn archive(
         .with_context(|| format!("writing {}", folder.display()))?;
     let json = serde_json::to_string(&summary)?;
     let is_removed = store.archive_job(&job.id, job_log_length, &json, summary.at).await?;
-    ensure!(is_removed, "it changed while it was being archived: try again");
+    ensure!(is_removed, "the job changed while it was being archived: try again");
     let head = summary.head.map(|head| format!("{}:{}", head.length, head.hash));
     let event = AuditEvent::JobArchived { job: job.id.clone(), folder: summary.folder, head };
     actor.log_event(store, event).await?;
@@ -104,12 +104,12 @@ pub async fn archive(
 /// # Errors
 /// With the reason why the job cannot be archived.
 pub fn check_archivable(job: &StoredJob) -> anyhow::Result<()> {
-    ensure!(job.archive.is_none(), "it is already archived");
+    ensure!(job.archive.is_none(), "the job is already archived");
     let is_finished = matches!(job.state, JobState::Done | JobState::Failed);
-    ensure!(is_finished, "it is {}: wait for it to end, or cancel it", job.state);
+    ensure!(is_finished, "the job is {}: wait for it to end, or cancel it", job.state);
     let is_valid_folder_name =
         Path::new(&job.id).file_name().is_some_and(|name| name == job.id.as_str());
-    ensure!(is_valid_folder_name, "its identifier cannot be the name of a folder");
+    ensure!(is_valid_folder_name, "the job ID is not a valid folder name");
     Ok(())
 }
 
@@ -141,7 +141,7 @@ pub async fn unarchive(
             None => summary.folder.into(),
         };
         let evidence_dir =
-            RunDir::find(&folder).context("name the archive's folder with --from")?;
+            RunDir::find(&folder).context("specify the archive folder with --from")?;
         let replay = replay(evidence_dir.clone()).await?;
         ensure!(
             replay.job.text() == manifest && replay.job_log.head == head,

@@ -124,7 +124,7 @@ impl<'a> Delivery<'a> {
         let portal = self.config.portal.as_ref().map(|portal| portal.address(&self.config.hosts));
         let page =
             portal.map(|address| format!("All your notifications: {address}/notifications\n"));
-        format!("{}To get no more mail: tributary notifications off\n", page.unwrap_or_default())
+        format!("{}To unsubscribe: tributary notifications off\n", page.unwrap_or_default())
     }
 
     async fn send(

@@ -64,7 +64,7 @@ async fn create(
         let existing = existing.as_ref().map(ProjectDefinition::from_stored).transpose()?;
         definition = existing.filter(|existing| existing.project == definition.project).ok_or_else(|| {
             OperationError::Refused(format!(
-                "name: there is or was another project {name}, and agencies track spending by project name: choose another one"
+                "name: an open or closed project is already named {name}, and agencies track spending by project name: choose another name"
             ))
         })?;
         notes.push(
@@ -124,7 +124,7 @@ async fn change_members(
     check_members(&all).map_err(OperationError::Invalid)?;
     let leaving = MembershipChange { before: &before, after: &all };
     // This text follows "cancelled by" in each job's end reason.
-    let cancelled_by = format!("its submitter's leaving project {name}");
+    let cancelled_by = format!("the removal of its submitter from project {name}");
     // End the removed members' jobs and studies before storing the new member list: once the members are off the list,
     // an interrupted removal cannot be repeated. End their jobs and studies again afterwards, to cover work submitted
     // in between.
@@ -183,7 +183,7 @@ async fn unknown_members_note(
         members.iter().filter(|m| !is_known(m)).map(String::as_str).collect();
     Ok((!unknown_members.is_empty()).then(|| {
         format!(
-            "note: no user has access yet as {}; membership starts when the user is granted access to the aggregator",
+            "note: these members are not users yet: {}; membership starts when the user is granted access to the aggregator",
             unknown_members.join(", ")
         )
     }))

@@ -59,7 +59,7 @@ impl ProjectStatus {
         }
         let per_dataset = self.charters.iter().map(|charter| {
             let (joined, all) = (charter.approved().len(), charter.agencies.len());
-            format!("{} joined by {joined} of {all}", charter.study.dataset)
+            format!("{} joined by {joined} of {all} agencies", charter.study.dataset)
         });
         let ends = if self.is_over { "ended" } else { "ends" };
         format!("{}; {ends} {}", per_dataset.collect::<Vec<_>>().join(", "), self.project.until)
@@ -80,7 +80,7 @@ impl ProjectStatus {
             ("purpose", project.purpose.clone()),
             ("members", members.unwrap_or_else(|| "nobody".to_owned())),
             ("datasets", format!("{}{hidden}", project.datasets.join(", "))),
-            ("privacy limit", format!("epsilon {} of each budget", project.epsilon)),
+            ("privacy limit", format!("epsilon {} per privacy budget", project.epsilon)),
             ("status", self.summary()),
         ];
         let rows = self.charters.iter().flat_map(|charter| {
@@ -178,7 +178,7 @@ pub fn choose_project<'a>(
         (several, _) => {
             let names: Vec<&str> = several.iter().map(|candidate| candidate.name()).collect();
             format!(
-                "several of your projects have {dataset}: name one of {}, or {NO_PROJECT}",
+                "several of your projects cover {dataset}: set the project to one of {}, or {NO_PROJECT}",
                 names.join(", ")
             )
         }

@@ -197,7 +197,7 @@ impl PreparedQuery {
             let exceeded = accepted_bounds.exceeded_by(card);
             left_out.extend(exceeded.map(|name| {
                 let why =
-                    format!("the bounds of {name} on its card are far beyond those of others");
+                    format!("the bounds of {name} on its card are far beyond those of other agencies");
                 OmittedAgency::new(entry, why)
             }));
             exceeded.is_none()
@@ -402,7 +402,7 @@ impl PrivacyUnit {
 /// Builds the message that too few agencies are eligible, with the reason for each omission.
 fn too_few_message(agencies: usize, dataset: &str, why: impl Iterator<Item = String>) -> String {
     format!(
-        "{} can be queried for {dataset}, and a sum needs at least {MIN_AGENCIES}{}",
+        "{} can be queried for {dataset}, but a sum needs at least {MIN_AGENCIES}{}",
         format_agency_count(agencies),
         why.map(|line| format!("\n  {line}")).collect::<String>()
     )
@@ -459,7 +459,7 @@ impl UnreachableAccuracy {
     pub fn problem(&self) -> String {
         let Self { rows, multiplier, default_rows } = self;
         format!(
-            "{rows}: this needs a noise multiplier of {multiplier:.3}, and only 0.1 to 1e6 is possible. With the \
+            "{rows}: this accuracy needs a noise multiplier of {multiplier:.3}, but the supported range is 0.1 to 1e6. With the \
              default of {DEFAULT_NOISE}, a count is accurate to {default_rows:.0} rows"
         )
     }

@@ -100,7 +100,7 @@ fn advice(code: RefusalCode) -> &'static str {
             "the terms of its dataset exclude the study's purpose; `aggregator catalogue show` lists the terms"
         }
         RefusalCode::UnknownStudy => {
-            "it does not know the study, or all queries of the study would cost more than the study allows at that \
+            "it has no record of the study, or all queries of the study would cost more than the study allows at that \
              agency; see `aggregator access status`"
         }
         RefusalCode::OutsideProject => OUTSIDE_PROJECT,

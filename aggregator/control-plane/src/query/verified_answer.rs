@@ -134,8 +134,8 @@ impl VerifiedAnswer {
         let (contributing, all) = (survivors.len(), all.unwrap_or(queried.len()));
         let dropouts = match dropouts.as_slice() {
             [] => String::new(),
-            [one] => format!(" ({one} took no part)"),
-            several => format!(" ({} took no part)", several.join(", ")),
+            [one] => format!(" ({one} did not participate)"),
+            several => format!(" ({} did not participate)", several.join(", ")),
         };
         if contributing == all {
             format!("{all} agencies")

@@ -76,12 +76,12 @@ impl ProgressMessages {
 fn describe_deferrals(status: &JobStatus) -> Vec<String> {
     let describe = |AgencyRefusal { agency, reason: why }: &AgencyRefusal| match why.cause() {
         Some(RefusalCode::NotApproved) => {
-            format!("{agency} waits for approval: its data steward must review the query")
+            format!("{agency} is waiting for approval: its data steward must review the query")
         }
         Some(RefusalCode::OutsideHours) => {
-            format!("{agency} answers at certain hours only ({why})")
+            format!("{agency} accepts queries only during certain hours ({why})")
         }
-        _ => format!("{agency} waits: {why}"),
+        _ => format!("{agency} has deferred the query: {why}"),
     };
     status.deferrals.iter().map(describe).collect()
 }

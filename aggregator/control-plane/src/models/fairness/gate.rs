@@ -141,7 +141,7 @@ pub async fn waive(
     }
     check_not_archived(&job)?;
     let Some(results) = load_results(store, id, &lineage::planned_job(&job)?).await? else {
-        return refuse("compares no groups: its model needs no waiver".to_owned());
+        return refuse("has no fairness evaluation: its model needs no waiver".to_owned());
     };
     if store.summed_rounds(id).await?.is_empty() {
         return refuse("has no certified round, and so no model".to_owned());
@@ -167,7 +167,7 @@ fn refusal_message(id: &str, results: &Fairness) -> String {
     lines.retain(|criterion| criterion.verdict != Verdict::Pass);
     lines.sort_by_key(|criterion| Reverse(criterion.verdict));
     if lines.is_empty() {
-        return format!("job {id} ended before its groups were compared {advice}");
+        return format!("job {id} ended before its fairness evaluation {advice}");
     }
     let lines: Vec<String> = lines.iter().map(ToString::to_string).collect();
     format!("job {id} did not pass its fairness gate {advice}: {}", lines.join("; "))

@@ -20,7 +20,7 @@ pub fn format_lineage(report: &LineageReport) -> String {
         push_line(&mut out, "answer", id);
     } else {
         push_line(&mut out, "model", id);
-        push_line(&mut out, "given to", &format_recipients(exports));
+        push_line(&mut out, "exported", &format!("to {}", format_recipients(exports)));
     }
     format!("{out}\n{lineage}")
 }
@@ -30,7 +30,7 @@ pub fn format_uses(uses: &DatasetUses) -> String {
     let DatasetUses { dataset, withdrawn, models, answers } = uses;
     let (model_count, answer_count) =
         (count(models.len(), "model"), count(answers.len(), "answer"));
-    let mut out = format!("{dataset} is in {model_count} and {answer_count}\n");
+    let mut out = format!("{dataset} was used in {model_count} and {answer_count}\n");
     if let Some(day) = withdrawn {
         let text =
             format!("on {day}. These models were trained on the dataset: train again without it");
@@ -40,7 +40,7 @@ pub fn format_uses(uses: &DatasetUses) -> String {
         let through =
             through.as_ref().map(|predecessor| format!(", which continued from {predecessor}"));
         let text = format!(
-            "{job}{}: given to {}",
+            "{job}{}: exported to {}",
             through.unwrap_or_default(),
             format_recipients(exports)
         );
@@ -56,11 +56,11 @@ pub fn format_uses(uses: &DatasetUses) -> String {
 
 fn format_recipients(exports: &[ExportEntry]) -> String {
     if exports.is_empty() {
-        return "nobody yet".to_owned();
+        return "no recipients".to_owned();
     }
     let describe_export = |export: &ExportEntry| {
         let file = export.sha256.get(..HASH_DIGITS).unwrap_or_default();
-        format!("{} on {} (file {file})", export.to, export.day())
+        format!("{} on {} (file hash {file})", export.to, export.day())
     };
     // List a recipient once per file and day.
     let mut seen = BTreeSet::new();

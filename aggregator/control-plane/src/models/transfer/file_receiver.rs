@@ -165,7 +165,7 @@ pub fn check_empty_folder(folder: &Path) -> anyhow::Result<()> {
     for entry in entries.into_iter().flatten() {
         ensure!(
             entry?.file_name() == INCOMPLETE,
-            "{folder_name} has files in it, which the signature would not cover: name a new folder"
+            "{folder_name} already contains files, which the signature would not cover: specify a new folder"
         );
     }
     Ok(())
@@ -334,7 +334,7 @@ mod tests {
         assert_eq!(names(&out), [MODEL, SIGNATURE]);
         let second_error =
             download(SIGNATURE).save_signed_release(&out).await.unwrap_err().to_string();
-        assert!(second_error.contains("name a new folder"), "{second_error}");
+        assert!(second_error.contains("specify a new folder"), "{second_error}");
     }
 
     #[tokio::test]

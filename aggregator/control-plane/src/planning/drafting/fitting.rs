@@ -183,7 +183,7 @@ impl<'a> Fitting<'a> {
             && self.request.tuning.base.is_none()
             && self.family() != DEFAULT_FAMILY
         {
-            notes.push(format!("note: the family is {}, which more agencies allow", self.family()));
+            notes.push(format!("note: the model family is {}, which more agencies allow", self.family()));
         }
         if let Some(rounds) = self.rounds {
             notes.push(format!(
@@ -275,17 +275,17 @@ impl<'a> Fitting<'a> {
             else {
                 return true;
             };
-            left_out.push((uncovered.remove(at), format!("study {short_hash} does not name it")));
+            left_out.push((uncovered.remove(at), format!("study {short_hash} does not cover this column")));
             false
         });
         if draft.features.is_empty() {
             return Err(format!(
-                "study {short_hash} names no column to predict from: ask for access to more columns"
+                "study {short_hash} covers no feature column: request access to more columns"
             ));
         }
         let warning = |column| {
             format!(
-                "warning: study {short_hash} does not name {column}: the job waits for data stewards to approve it"
+                "warning: study {short_hash} does not cover the column {column}: the job waits for data stewards to approve it"
             )
         };
         Ok(uncovered.into_iter().map(warning).collect())
@@ -324,7 +324,7 @@ impl<'a> Fitting<'a> {
             |(reduced_epsilon, agency)| {
                 self.lower_epsilon(
                     reduced_epsilon,
-                    &format!("what is left of the budget, study or project at {agency}"),
+                    &format!("the remaining epsilon of the budget, study or project at {agency}"),
                 )
             },
         )

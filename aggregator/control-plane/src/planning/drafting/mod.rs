@@ -217,7 +217,7 @@ fn attempt(
         let acceptance_clause =
             if refusal_reasons.is_empty() { "" } else { " and would accept the job" };
         return Err(format!(
-            "{} agencies describe {:?} of the dataset {:?}{acceptance_clause}, and a job needs {MIN_AGENCIES}: `aggregator \
+            "too few agencies ({}) describe the column {:?} of the dataset {:?}{acceptance_clause}; a job needs {MIN_AGENCIES}: `aggregator \
              catalogue search` lists the available datasets{reasons}",
             cards.len(),
             request.target,
@@ -265,16 +265,16 @@ fn attempt(
         } else if request.duration.as_ref().is_some_and(|duration| is_column(key, duration)) {
             duration = Some((*name, merged.map_err(column_error)?));
         } else if request.person.as_ref().is_some_and(|person| is_column(key, person)) {
-            left_out.push(((*name).to_owned(), "identifies the person".to_owned()));
+            left_out.push(((*name).to_owned(), "it identifies the person".to_owned()));
         } else if request.exposure.as_ref().is_some_and(|exposure| is_column(key, exposure)) {
             exposure = Some((*name, merged.map_err(column_error)?));
-            left_out.push(((*name).to_owned(), "holds the exposure".to_owned()));
+            left_out.push(((*name).to_owned(), "it holds the exposure".to_owned()));
         } else if request.ignore.iter().any(|ignored| is_column(key, ignored)) {
-            left_out.push(((*name).to_owned(), "is ignored on request".to_owned()));
+            left_out.push(((*name).to_owned(), "it is ignored on request".to_owned()));
         } else if !request.columns.is_empty()
             && !request.columns.iter().any(|chosen| is_column(key, chosen))
         {
-            left_out.push(((*name).to_owned(), "was not chosen".to_owned()));
+            left_out.push(((*name).to_owned(), "it was not chosen".to_owned()));
         } else {
             match merged {
                 Ok(column) => features.push(derive_feature(name, column)),
@@ -293,7 +293,7 @@ fn attempt(
             return Err(format!("{name:?} has no numbers above 0, which an exposure requires"));
         }
         (Some(name), None) => {
-            return Err(format!("no dataset card describes {name:?}, the exposure"));
+            return Err(format!("no dataset card describes the exposure column {name:?}"));
         }
     };
     let other_kind = alternative_target_kind(&target, request);

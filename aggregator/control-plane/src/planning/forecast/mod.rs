@@ -157,10 +157,10 @@ fn over_budget(pricer: &mut Pricer<'_>, limits: &Limits) -> Option<Finding> {
         let (available, availability) = if share > remaining.share {
             (remaining.share, "is left")
         } else {
-            (remaining.unreserved_share, "is not reserved")
+            (remaining.unreserved_share, "is unreserved")
         };
         let text = format!(
-            "the job takes {needed:.1} % of the budget, and {:.1} % {availability}",
+            "the job needs {needed:.1} % of the budget, but only {:.1} % {availability}",
             available * 100.0
         );
         return Some(Finding::too_costly(
@@ -176,7 +176,7 @@ fn over_budget(pricer: &mut Pricer<'_>, limits: &Limits) -> Option<Finding> {
         (budget.epsilon, "the whole budget")
     };
     let ComposedCost { epsilon, factor } = pricer.total(budget, 0.0, limit)?;
-    let text = format!("the job counts as epsilon {epsilon:.3}, and {name} is {limit}");
+    let text = format!("the job costs epsilon {epsilon:.3}, but {name} is {limit}");
     (epsilon > limit * (1.0 + TOLERANCE)).then(|| Finding::too_costly(&text, true, factor))
 }
 
@@ -195,7 +195,7 @@ fn over_allowance(
     }
     let min_epsilon = pricer.total(budget.unwrap_or(LENIENT_BUDGET), lower_bound, *limit)?.epsilon;
     let subject =
-        if estimate > 0.0 { "its earlier jobs plus this one count" } else { "this job counts" };
-    let text = format!("{name} allows epsilon {limit}, and {subject} as about {epsilon:.3}");
+        if estimate > 0.0 { "its earlier jobs plus this job cost" } else { "this job costs" };
+    let text = format!("{name} allows epsilon {limit}, but {subject} about {epsilon:.3}");
     Some(Finding::too_costly(&text, min_epsilon > limit * (1.0 + TOLERANCE), factor))
 }
