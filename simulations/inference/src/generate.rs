@@ -79,7 +79,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
         matches!(model.model, ModelSpec::Decoder(_)) || model.model.tunes_language_model();
     let Some(text) = model.data.text.as_ref().filter(|_| is_decoder) else {
         return Err(make_error(
-            "cannot generate text: only a language model that predicts the next token can".into(),
+            "cannot generate text: the model is not a causal (next-token) language model".into(),
         ));
     };
     if !(0.0..=100.0).contains(&options.temperature) {
@@ -183,7 +183,7 @@ fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, Si
         pairs.iter().find(|(name, _)| !columns.iter().any(|column| column == name))
     {
         return make_error(format!(
-            "the model's prompt has no {unknown:?}; it has {}",
+            "the model's prompt has no column {unknown:?}; its columns are: {}",
             columns.join(", ")
         ));
     }
@@ -192,7 +192,7 @@ fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, Si
     };
     match columns.iter().find(|column| find(column).is_none()) {
         Some(missing) => make_error(format!(
-            "the model's prompt asks for {missing:?}, as in --ask \"{missing}=...\""
+            "the model's prompt needs a value for column {missing:?}, as in --ask \"{missing}=...\""
         )),
         None => Ok(columns.iter().filter_map(find).collect()),
     }

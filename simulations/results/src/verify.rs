@@ -103,7 +103,7 @@ pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), Simulation
         return Err(refuse("is the model of another job"));
     }
     if !have_same_bits(&parameters, replay.state.released_parameters()) {
-        return Err(refuse("its parameters are not those that the sums lead to"));
+        return Err(refuse("the model's parameters differ from those recomputed from the sums"));
     }
     let spec = replay.job.spec();
     let same = description.data == spec.data.without_groups()
@@ -115,7 +115,7 @@ pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), Simulation
     }
     match mismatched_metadata_key(&metadata, replay)? {
         None => Ok(()),
-        Some(key) => Err(refuse(&format!("its {key} does not match the evidence"))),
+        Some(key) => Err(refuse(&format!("the metadata field {key} does not match the evidence"))),
     }
 }
 
@@ -208,7 +208,7 @@ impl fmt::Display for Verdict {
         if job_log.unmasked {
             writeln!(f, "sums        each sum reproduces the state in the job log")?
         } else {
-            writeln!(f, "sums        each is the one that was certified")?
+            writeln!(f, "sums        each sum matches its round certificate")?
         }
         if self.sources > 0 {
             writeln!(f, "sources     {}, each signed by its agency for this job", self.sources)?;
@@ -243,15 +243,15 @@ impl fmt::Display for Verdict {
         let trained = plan.model_selection(state).trained;
         match &self.model {
             Some(path) if state.released_parameters() == state.parameters => {
-                writeln!(f, "model       {}: is that last state", path.display())?;
+                writeln!(f, "model       {}: matches the last state", path.display())?;
             }
             Some(path) => writeln!(
                 f,
-                "model       {}: is the state of the best evaluation, after {trained} training rounds",
+                "model       {}: matches the state of the best evaluation, after {trained} training rounds",
                 path.display()
             )?,
             None if job.spec().query.is_some() => {}
-            None => writeln!(f, "model       none here; not checked")?,
+            None => writeln!(f, "model       no model file; not checked")?,
         }
         if let Some(path) = &self.card {
             writeln!(f, "card        {}: every figure recomputed", path.display())?;
@@ -264,7 +264,7 @@ impl fmt::Display for Verdict {
             ),
             Some((path, None)) => write!(
                 f,
-                "statement   {}: is valid, and promises no differential privacy",
+                "statement   {}: is valid, and states no differential privacy guarantee",
                 path.display()
             ),
             None => write!(f, "statement   none given; not checked"),
@@ -291,7 +291,7 @@ impl fmt::Display for Verdict {
             write!(f, "\n\n{}\n\n{}", job.spec().describe_query().join("\n"), result.trim_end())?;
         }
         if let Some(found) = &self.fairness {
-            let title = "Groups of people: fairness metrics, recomputed from the sums:";
+            let title = "Fairness metrics by group, recomputed from the sums:";
             write!(f, "\n\n{title}\n{}", found.to_string().trim_end())?;
         }
         if let Some(caveat) = &self.not_checked {

@@ -20,7 +20,7 @@ pub(super) fn write(
     let family = model.model.family();
     let Some(trees) = family.forest() else {
         let problem =
-            format!("is of the family {:?}, and only trees load in XGBoost", family.name());
+            format!("the model family is {:?}, but only trees can be exported to XGBoost", family.name());
         return Err(SimulationError::results(source, problem));
     };
     let bytes = fs::read(source).map_err(SimulationError::io(source))?;

@@ -79,7 +79,7 @@ fn load(
     let dropped_rows = observed.rows.saturating_sub(data.len() + observed.without_text.len());
     if dropped_rows > 0 {
         let problem =
-            format!("{}: {dropped_rows} of its rows have no text: leave them out", path.display());
+            format!("{}: the text is empty in {dropped_rows} of the rows: remove those rows", path.display());
         return Err(SimulationError::Data(problem));
     }
     if let Some((line, column)) = observed.bad_exposure.zip(exposure) {

@@ -88,7 +88,7 @@ fn category_warning(
 ) -> Option<String> {
     match (listed, unlisted) {
         (0, 0) => Some(absent_column_warning(column)),
-        (0, _) => Some(format!("the model knows none of the values in {column:?}")),
+        (0, _) => Some(format!("column {column:?}: all values are unknown to the model")),
         _ if unlisted < listed => None,
         _ => Some(format!(
             "column {column:?}: {unlisted} of {} values are unknown to the model and count as missing",

@@ -96,7 +96,7 @@ impl BackgroundEvaluator {
         trainers::with_all_cores(|| {
             for (round, done, total) in self.progress {
                 progress(&format!(
-                    "measuring the model after round {round}: {done} of {total} test records"
+                    "evaluating the model after round {round}: {done} of {total} test records"
                 ));
             }
         });
@@ -164,7 +164,7 @@ mod tests {
             let finished = |evaluator| {
                 let mut replay_evaluations = 0;
                 let mut count =
-                    |step: &str| replay_evaluations += usize::from(step.contains(", measured on"));
+                    |step: &str| replay_evaluations += usize::from(step.contains(", evaluated on"));
                 let summary = finish_simulated(&task, evaluator, &mut count).unwrap();
                 (summary.learning_curve, summary.test_log_loss, replay_evaluations)
             };

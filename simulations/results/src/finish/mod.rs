@@ -169,7 +169,7 @@ fn compute_results(
         let round = format!("{subject}: {} of {}", state.completed, plan.rounds);
         progress(&round);
         evaluator.visit(plan, state, &mut |done| {
-            progress(&format!("{round}, measured on {done} of {records} test records"));
+            progress(&format!("{round}, evaluated on {done} of {records} test records"));
         })
     })?;
     // A manifest omits the secure aggregation settings that its version implies, so normalise the job file's settings
@@ -185,7 +185,7 @@ fn compute_results(
     let final_evaluation = match &replayed.job.plan().personal {
         Some(_) => evaluator.measure_agencies(task.run, &replayed)?,
         None => evaluator.measure(&replayed.released(), &mut |done| {
-            progress(&format!("measuring the released model: {done} of {records} test records"));
+            progress(&format!("evaluating the released model: {done} of {records} test records"));
         })?,
     };
     let calibration = evaluator.calibration(&replayed, &final_evaluation)?;

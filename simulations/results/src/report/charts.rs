@@ -16,7 +16,7 @@ pub fn learning_curve(summary: &Summary) -> Chart {
     let pooled =
         summary.pooled_quality().map(|quality| Mark::new("pooled, no privacy", quality, 3));
     let silo =
-        summary.best_silo().map(|(name, best)| Mark::new(format!("best alone ({name})"), best, 3));
+        summary.best_silo().map(|(name, best)| Mark::new(format!("best agency ({name})"), best, 3));
     let baseline_marks: Vec<Mark> = pooled.into_iter().chain(silo).collect();
     let final_and_baselines =
         || baseline_marks.iter().filter_map(|level| level.value).chain([summary.quality()]);

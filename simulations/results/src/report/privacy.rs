@@ -15,7 +15,7 @@ pub fn spent(s: &Summary) -> Markup {
             section id="privacy-spent" {
                 h2 { "Privacy spent" }
                 p {
-                    b { "This run promises no differential privacy." }
+                    b { "This run has no differential privacy guarantee." }
                     // Claim secure aggregation only for a real run: a simulation may use no masks, and one of its sums
                     // may hold a single agency's vector.
                     @if !s.simulated { " Secure aggregation hid each agency's vector within a sum, but no" } @else { " No" }

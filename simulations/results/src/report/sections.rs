@@ -55,7 +55,7 @@ pub fn figures(summary: &Summary) -> Markup {
             @if let Some(pooled) = summary.pooled_quality() {
                 (figure(
                     format!("{pooled:.3}"),
-                    format!("test {} if all data were in one place, no privacy", summary.metric_name()),
+                    format!("test {} with pooled data, no privacy", summary.metric_name()),
                 ))
             }
             (match summary.epsilon {
@@ -63,7 +63,7 @@ pub fn figures(summary: &Summary) -> Markup {
                     format!("\u{3b5} {epsilon:.2}"),
                     format!("privacy spent per {}, at delta {:e}", privacy_unit(summary), summary.delta),
                 ),
-                None => figure("no \u{3b5}".into(), "secure sums only, no noise".into()),
+                None => figure("no \u{3b5}".into(), "secure aggregation only, no noise".into()),
             })
             (figure(summary.rounds.to_string(), incidents))
         }
@@ -173,7 +173,7 @@ fn pooled_models(summary: &Summary) -> String {
     let others = models.tried.iter().filter(|(name, _)| **name != models.best);
     let others = others.map(|(name, quality)| format!("{name} {quality:.3}"));
     let tried: Vec<String> = best_metric.into_iter().chain(others).collect();
-    format!(" With all data in one place: {} ({}).", models.best, tried.join("; "))
+    format!(" Best model on pooled data: {} ({}).", models.best, tried.join("; "))
 }
 
 /// Renders the participation chart and the list of incidents.
@@ -259,7 +259,7 @@ fn incidents(summary: &Summary, job_log: &JobLog) -> Vec<(u32, String)> {
 pub fn agencies(summary: &Summary) -> Markup {
     let silos = summary.silo_quality();
     let (has_models, has_silos) = (!summary.silo_models.is_empty(), !silos.is_empty());
-    let alone = format!("test {} alone", summary.metric_name());
+    let alone = format!("single-agency test {}", summary.metric_name());
     let columns = [
         (Text("agency"), true),
         (Number("declared records"), true),
@@ -267,8 +267,8 @@ pub fn agencies(summary: &Summary) -> Markup {
         // single-agency baselines.
         (Text("best local model"), has_models && has_silos),
         (Number(&alone), has_silos),
-        (Number("gained by joining"), has_silos),
-        (Number("rounds in the sum"), true),
+        (Number("gain from federation"), has_silos),
+        (Number("rounds contributed"), true),
     ];
     let row = |agency: &String| {
         let alone = silos.get(agency).copied();

@@ -26,7 +26,7 @@ fn convergence_caveat(summary: &Summary) -> Option<&'static str> {
     }
 }
 
-const NOT_BETTER: &str = "In this run it does not beat the best agency alone.";
+const NOT_BETTER: &str = "In this run it does not beat the best single-agency model.";
 
 /// The federated model's loss counts as higher than a baseline's only if the excess is more than this fraction of the
 /// absolute value of the baseline's loss.
@@ -57,7 +57,7 @@ pub fn headline(summary: &Summary) -> String {
     if summary.silo_test_log_loss.values().any(|alone| has_higher_loss(summary, *alone)) {
         let (metric_name, loss) = (summary.metric_name(), summary.loss_name());
         return format!(
-            "{opening} It beats every agency alone by {metric_name}, but not by {loss}."
+            "{opening} It beats every single-agency model by {metric_name}, but not by {loss}."
         );
     }
     let end = if private {
@@ -65,7 +65,7 @@ pub fn headline(summary: &Summary) -> String {
     } else {
         "; there is no differential privacy in this run".to_owned()
     };
-    format!("{n} agencies trained one model together. It beats what any of them learns alone{end}.")
+    format!("{n} agencies trained one model together. It beats every single-agency model{end}.")
 }
 
 /// Returns whether the federated model's loss exceeds `other` by more than the tolerance. The tolerance is relative to
@@ -80,7 +80,7 @@ fn losses(summary: &Summary) -> String {
     let Some(found) = &summary.calibration else { return String::new() };
     let pooled = summary
         .pooled_test_log_loss
-        .map(|loss| format!("{loss:.3} with all data in one place and "));
+        .map(|loss| format!("{loss:.3} with pooled data and "));
     format!(
         " Its {} is {:.3}, against {}{:.3} for a constant prediction.",
         summary.loss_name(),
@@ -104,14 +104,14 @@ pub fn result(summary: &Summary) -> String {
         None => String::new(),
         // A smaller gap would be printed as 0.000.
         Some(gap) if gap > 0.000_5 => {
-            format!(": {gap:.3} {worse} what all data in one place would give without any privacy")
+            format!(": {gap:.3} {worse} a model trained on pooled data without privacy")
         }
         Some(_) if is_loss_equal && summary.warning_count() == 0 => {
-            ": as good as what all data in one place would give without any privacy".to_owned()
+            ": as good as a model trained on pooled data without privacy".to_owned()
         }
         Some(_) => {
             format!(
-                ": by this metric alone no {lower} than with all data in one place and no privacy"
+                ": by this metric alone no {lower} than a model trained on pooled data without privacy"
             )
         }
     };
@@ -119,10 +119,10 @@ pub fn result(summary: &Summary) -> String {
         match summary.best_silo().map(|(name, silo)| (name, summary.gain(summary.quality(), silo)))
         {
             Some((name, gain)) if gain >= 0.0 => {
-                format!(" and {gain:.3} {better} the best agency alone ({name})")
+                format!(" and {gain:.3} {better} the best single-agency model ({name})")
             }
             Some((name, gain)) if convergence_caveat(summary).is_none() => {
-                format!(", but {:.3} {worse} the best agency alone ({name})", -gain)
+                format!(", but {:.3} {worse} the best single-agency model ({name})", -gain)
             }
             _ => String::new(),
         };
@@ -168,12 +168,12 @@ mod tests {
     #[test]
     fn headline_and_result_reflect_the_metrics() {
         let good = example();
-        assert!(headline(&good).contains("beats what any of them learns alone"));
+        assert!(headline(&good).contains("together. It beats every single-agency model"));
         assert!(result(&good).contains("0.010 below") && result(&good).contains("0.030 above"));
         let mut bad = example();
         bad.test_auc = Some(0.60);
         assert!(headline(&bad).contains("does not beat"));
-        assert!(result(&bad).contains("but 0.110 below the best agency alone"));
+        assert!(result(&bad).contains("but 0.110 below the best single-agency model"));
         // The report does not advise against a model that has not finished training.
         bad.learning_curve.truncate(2);
         let (words, gain) = (headline(&bad) + &result(&bad), format_gain(&bad, 0.71));
@@ -184,14 +184,14 @@ mod tests {
         }
         let words = headline(&bad) + &result(&bad);
         assert!(words.contains("It was still learning when training ended."), "{words}");
-        assert!(!words.contains("best agency alone"), "{words}");
+        assert!(!words.contains("best single-agency model"), "{words}");
         assert_eq!(format_gain(&example(), 0.75), "-0.010");
         let classes = Summary { test_auc: None, ..example() };
         assert!(result(&classes).contains("an accuracy of 0.700"));
         let numbers = result(&regression_example());
-        assert!(numbers.contains("reaches a mean squared error of 0.500: 0.100 above what all"));
-        assert!(numbers.contains("and 0.200 below the best agency alone (a)"), "{numbers}");
-        assert!(headline(&regression_example()).contains("beats what any of them learns alone"));
+        assert!(numbers.contains("reaches a mean squared error of 0.500: 0.100 above a model trained on pooled"));
+        assert!(numbers.contains("and 0.200 below the best single-agency model (a)"), "{numbers}");
+        assert!(headline(&regression_example()).contains("together. It beats every single-agency model"));
         let non_private = Summary { epsilon: None, ..example() };
         assert!(headline(&non_private).contains("no differential privacy"));
     }
@@ -213,7 +213,7 @@ mod tests {
             );
         }
         let outdone = Summary { silo_test_log_loss: [("a".into(), 0.45)].into(), ..example() };
-        assert!(headline(&outdone).ends_with("alone by AUC, but not by log loss."));
+        assert!(headline(&outdone).ends_with("single-agency model by AUC, but not by log loss."));
     }
 
     #[test]

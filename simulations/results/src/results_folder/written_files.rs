@@ -88,7 +88,7 @@ impl WrittenFiles {
     pub fn check_files(&self, existing: Hashes) -> Result<(), SimulationError> {
         // Read the list after hashing the files, because writers list a file before they write it.
         let listed = self.listed()?;
-        let problem = "is your own file, or was changed since it was written: move it away, or name another --out";
+        let problem = "was not written by Tributary, or was modified afterwards: move it away, or name another --out";
         let user_file = existing.into_iter().find(|file| !listed.contains(file));
         user_file.map_or(Ok(()), |(name, _)| {
             Err(SimulationError::results(self.root.join(name), problem))
@@ -211,7 +211,7 @@ mod tests {
         let put = |text: &str| written.put(&Contents::from([("a.csv".to_owned(), text.into())]));
         fs::write(&path, "mine").unwrap();
         let error = put("1").unwrap_err().to_string();
-        assert!(error.contains("a.csv: is your own file") && error.contains("--out"), "{error}");
+        assert!(error.contains("a.csv: was not written by Tributary") && error.contains("--out"), "{error}");
         assert_eq!(fs::read_to_string(&path).unwrap(), "mine");
         fs::remove_file(&path).unwrap();
         put("1").unwrap();
@@ -242,7 +242,7 @@ mod tests {
         assert_eq!(put("2").unwrap().unwrap(), "2");
         fs::write(dir.path().join("data/toy/a/train.csv"), "mine").unwrap();
         let error = put("3").unwrap_err().to_string();
-        assert!(error.contains("data/toy/a/train.csv: is your own file"), "{error}");
+        assert!(error.contains("data/toy/a/train.csv: was not written by Tributary"), "{error}");
         let remaining = fs::read_dir(dir.path().join(FOLDER)).unwrap().count();
         assert_eq!(remaining, 1, "only the list of written files remains");
     }
@@ -258,7 +258,7 @@ mod tests {
         for contents in ["mine", "{}", r#"{ "runs": [1] }"#] {
             write("utility.json", contents);
             let error = results().unwrap_err().to_string();
-            assert!(error.contains("utility.json: is your own file"), "{error}");
+            assert!(error.contains("utility.json: was not written by Tributary"), "{error}");
         }
         write("utility.json", r#"{ "runs": [{ "key": "1f" }] }"#);
         make_folder(&dir.path().join("data/toy")).unwrap();

@@ -51,7 +51,7 @@ pub fn check(
     let signed: SignedKey =
         serde_json::from_slice(text).map_err(|e| refuse(&format!("cannot be read: {e}")))?;
     if files.get(KEY).is_none_or(|pem| *pem != signed.key.as_bytes()) {
-        return Err(refuse(&format!("is about a key other than {KEY}")));
+        return Err(refuse(&format!("certifies a key other than {KEY}")));
     }
     let stated = signed.aggregator.as_deref().map(VerifyingKey::from_hex).transpose();
     let stated = stated.map_err(|e| refuse(&format!("the aggregator's key: {e}")))?;

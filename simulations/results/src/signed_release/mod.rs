@@ -55,7 +55,7 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     verdict.findings.extend(checked.findings.iter().map(Finding::to_string));
     // The signature file is not one of the signed files.
     let count = files.len().saturating_sub(1);
-    verdict.record_check("files", format!("{count}, each as it was signed, and all about one job"));
+    verdict.record_check("files", format!("{count}, all unchanged since signing and from the same job"));
     if let Some(at) = &checked.released_at {
         let text =
             "according to the release itself; only a newer release shows later withdrawals of data";
@@ -104,7 +104,7 @@ fn read(dir: &Path, verdict: &mut Verdict) -> Result<BTreeMap<String, Vec<u8>>, 
         } else {
             verdict
                 .findings
-                .push(format!("{name}: added: a release has neither folders nor links"));
+                .push(format!("{name}: added: a release must not contain folders or links"));
         }
     }
     Ok(files)

@@ -58,7 +58,7 @@ pub fn check(
     }
     for job in stated.jobs().filter(|job| !verified_jobs.contains(&job.job_hash)) {
         let text = "its part of the lineage is vouched for only by the release's signer";
-        verdict.record_check("evidence", format!("none given of job {}: {text}", job.job));
+        verdict.record_check("evidence", format!("none given for job {}: {text}", job.job));
     }
     Ok(aggregator)
 }

@@ -35,9 +35,9 @@ const OPTIONAL_ORDERS: [(&[ChatRole], &[usize]); 5] = [
     (&[User, Assistant, Assistant, User, Assistant], &[2]),
 ];
 
-/// The error for a model without a chat template. Here and in `template_error`, "it" is the pretrained model.
-const NO_TEMPLATE: &str = "it has no chat template: choose an instruction-tuned model, or put a chat_template.jinja \
-                           into a folder with its files";
+/// The error for a model without a chat template.
+const NO_TEMPLATE: &str = "the base model has no chat template: choose an instruction-tuned model, or put a chat_template.jinja \
+                           into a folder with the model's files";
 
 /// Completes the section `data.text` of a job that has `messages` or `chat`.
 pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
@@ -52,7 +52,7 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
             ["column", "answer", "prompt"].iter().find(|key| text.contains_key(**key))
         {
             return Err(format!(
-                "data.text.messages and data.text.{other} exclude each other: leave one out"
+                "data.text.messages and data.text.{other} are mutually exclusive: remove one"
             ));
         }
         let template = Template::from_folder(folder)?.ok_or(NO_TEMPLATE)?;
@@ -86,7 +86,7 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
 }
 
 fn template_error(problem: String) -> String {
-    format!("its chat template {problem}")
+    format!("the base model's chat template {problem}")
 }
 
 /// Escapes literal braces for use in a prompt template.
@@ -119,7 +119,7 @@ fn derive_format(template: &Template) -> Result<(ChatFormat, String), String> {
     let template_gaps = text_between_messages(template, &THREE_EXCHANGES)?;
     // Gap `i` precedes message `i`. So gaps 1 and 2 surround the first answer, and gaps 5 and 6 the last one.
     let end = end_marker(&template_gaps[2], &template_gaps[6])
-        .ok_or("writes nothing that ends an answer")?;
+        .ok_or("writes no end marker after an answer")?;
     let before_last_answer =
         template_gaps[5].strip_prefix(&template_gaps[1]).unwrap_or_default().to_owned();
     let mut format = ChatFormat { before_last_answer, ..ChatFormat::default() };

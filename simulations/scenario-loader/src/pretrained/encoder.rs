@@ -36,7 +36,7 @@ pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
     {
         match config.get(field).and_then(Json::as_str) {
             Some(found) if found != supported => {
-                return Err(format!("its {field} is {found:?}; supported: {supported:?}"));
+                return Err(format!("the base model's {field} is {found:?}; supported: {supported:?}"));
             }
             _ => {}
         }
@@ -44,7 +44,7 @@ pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
     let check_number = |field: &str, supported: f64| match config.get(field).and_then(Json::as_f64)
     {
         Some(found) if found != supported => {
-            Err(format!("its {field} is {found}; supported: {supported}"))
+            Err(format!("the base model's {field} is {found}; supported: {supported}"))
         }
         _ => Ok(()),
     };
@@ -87,12 +87,12 @@ pub(super) fn complete_encoder(
     let bytes = file.metadata().map_err(|error| format!("{}: {error}", file.display()))?.len();
     for (job_key, config_keys) in SIZES {
         let size = config_keys.iter().find_map(|field| config.get(*field)?.as_i64());
-        let size = size.ok_or_else(|| format!("its {} is missing", config_keys[0]))?;
+        let size = size.ok_or_else(|| format!("the base model's {} is missing", config_keys[0]))?;
         let skipped = if job_key == "positions" { i64::from(kind.skipped_positions()) } else { 0 };
         match section.get(job_key).and_then(Value::as_integer) {
             Some(stated) if stated != size - skipped => {
                 let size = size - skipped;
-                return Err(format!("model.{job_key} is {stated}, and this base has {size}"));
+                return Err(format!("model.{job_key} is {stated}, but the base model has {size}"));
             }
             _ => section.insert(job_key.into(), (size - skipped).into()),
         };
@@ -112,5 +112,5 @@ pub(super) fn complete_encoder(
         let origin = Origin { name: name.to_owned(), revision, licence, bytes };
         section.insert("origin".into(), stringify_error(Value::try_from(origin))?);
     }
-    Ok(format!("an encoder for texts with a label, {} MB", bytes / 1_000_000))
+    Ok(format!("an encoder for labelled texts, {} MB", bytes / 1_000_000))
 }
