@@ -136,7 +136,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         )
         .with_sign_in(sign_in, move || trust.authorities().serving().fingerprint())
         .with_submissions(submitted.clone());
-        tracing::info!(address = %settings.address(&config.hosts), "web pages");
+        tracing::info!(address = %settings.address(&config.hosts), "serving the portal's web pages");
         tokio::spawn(listening.serve(portal))
     });
     let hub =
@@ -148,7 +148,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let drain = Duration::from_secs(config.timeouts.drain_seconds.into());
     let hub = tokio::spawn(hub.run(from_sessions, async move { drop(stop.await) }, drain));
     if let Some(listener) = metrics_listener {
-        tracing::info!(listen = config.metrics.map(tracing::field::display), "metrics and health");
+        tracing::info!(listen = config.metrics.map(tracing::field::display), "serving metrics and health checks");
         tokio::spawn(tributary_daemon::monitoring::serve(listener, metrics));
     }
     let options =

@@ -152,7 +152,7 @@ async fn relay_session(
         };
         if ended.is_err() {
             let status =
-                Status::unavailable("the process that has this agency's jobs does not answer");
+                Status::unavailable("the aggregator process that runs this agency's jobs is not responding");
             let _ = to_agency.send(Err(status)).await;
         }
     });
@@ -187,7 +187,7 @@ async fn forward(
                 break;
             }
             Err(status) => {
-                tracing::debug!(%agency, %status, "session broke");
+                tracing::debug!(%agency, %status, "session connection failed");
                 break;
             }
         };

@@ -85,7 +85,7 @@ pub(crate) fn compare(
             Ok(compiled.warn_unless(
                 is_listed && is_satisfiable(comparison, operand, *min, *max),
                 || {
-                    let never = if is_listed { "" } else { ", and never has this value" };
+                    let never = if is_listed { "" } else { ", and never equals the given value" };
                     format!("{} lies between {min} and {max}{never}", display_name(name))
                 },
             ))
@@ -99,7 +99,7 @@ pub(crate) fn compare(
             };
             match truth.filter(|_| comparison == Comparison::Equal) {
                 Some(truth) => Ok(Filter::In { column, values: vec![truth.to_string()] }.into()),
-                None => type_error("true and false"),
+                None => type_error("booleans"),
             }
         }
         (Kind::Time(days), Constant::Text(text)) => {
@@ -173,7 +173,7 @@ pub(crate) fn compare_date(
     let part = TimePart::Unit(domain.unit);
     if part == TimePart::Unit(TimeUnit::Day) && !part.is_unit_start(moment) {
         let problem = format!(
-            "{column_name} has no times, so compare it with a date only: '{text}' includes a time"
+            "{column_name} has no time of day, so compare it with a date only: '{text}' includes a time"
         );
         return refuse(name.location, problem);
     }
@@ -257,8 +257,7 @@ fn compare_text_equal(
         let words = values.iter().map(String::as_str).filter(|_| exact_number(text).is_none());
         let suggestion = nearest(text, words);
         let suggestion = suggestion
-            .map(|suggestion| format!(": did you mean '{suggestion}'?"))
-            .unwrap_or_default();
+            .map(|suggestion| format!(": did you mean '{suggestion}'?")).unwrap_or_else(|| ".".to_owned());
         let shown: Vec<&str> = values.iter().take(MAX_LISTED_VALUES).map(String::as_str).collect();
         let more = values.len().saturating_sub(MAX_LISTED_VALUES);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };

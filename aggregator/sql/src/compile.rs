@@ -157,7 +157,7 @@ impl<'a> Builder<'a> {
                 return self.columns.use_as_numbers(name, &column, *bounds).map(|()| column);
             }
             Kind::Boolean => {
-                format!("{column} is true or false: count with COUNT(*) FILTER (WHERE {column})")
+                format!("{column} is a boolean column: count with COUNT(*) FILTER (WHERE {column})")
             }
             Kind::Time(_) => format!(
                 "{column_name} holds dates, but numbers are needed: use EXTRACT(YEAR FROM {column_name}), or GROUP \
@@ -183,7 +183,7 @@ impl<'a> Builder<'a> {
                 }
                 Kind::Text { .. } => {
                     let problem = format!(
-                        "{column} has more than {max_values} values, or none are listed: too many for groups"
+                        "{column} has more than {max_values} values, or its values are not listed, so it cannot be used in GROUP BY"
                     );
                     refuse(name.location, problem)
                 }
@@ -218,11 +218,11 @@ impl<'a> Builder<'a> {
         let Kind::Number { min, max, .. } = kind.as_ref() else {
             return refuse(
                 name.location,
-                format!("FLOOR needs numbers, which {column_name} does not hold"),
+                format!("FLOOR needs a numeric column, but {column_name} is not numeric"),
             );
         };
         if !(width > 0.0 && group_key.multiplier.is_finite()) {
-            return refuse(name.location, "bands need a width above 0");
+            return refuse(name.location, "the bin width in FLOOR must be above 0");
         }
         // An extra bin at each end collects out-of-bounds values, which belong to no group.
         match bin_range(*min, *max, width).filter(|(_, count)| *count as usize + 2 <= max_values) {
@@ -234,7 +234,7 @@ impl<'a> Builder<'a> {
                 // Suggest a width that gives at most about 20 bands.
                 let suggested_width = round_bin_width((max - min) / 20.0);
                 let problem = format!(
-                    "more than {max_values} bands between {min} and {max}: make them wider, {suggested_width} for example"
+                    "more than {max_values} bins between {min} and {max}: use a larger bin width, such as {suggested_width}"
                 );
                 refuse(name.location, problem)
             }
@@ -433,7 +433,7 @@ impl<'a> Builder<'a> {
                 let bounds = self.columns.used_columns.get(&weight).and_then(query::Column::bounds);
                 if bounds.is_some_and(|(min, _)| min < 0.0) {
                     let problem = format!(
-                        "the bounds of {weight} allow negative weights: check that you gave the weight second, or \
+                        "the bounds of {weight} allow negative weights: check that the weight is the second argument, or \
                          write SUM({weight} * {column}) / SUM({weight})"
                     );
                     return refuse(name.location, problem);

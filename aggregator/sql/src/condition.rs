@@ -10,7 +10,7 @@ use crate::value::{
 };
 
 const FUNCTION_IN_CONDITION_MESSAGE: &str =
-    "functions cannot be used here: conditions on groups go into HAVING, as COUNT(*) > 100 does";
+    "functions cannot be used here: conditions on groups go into HAVING, as in HAVING COUNT(*) > 100";
 
 /// Flattens a chain of `AND` or `OR` of any length into its operands.
 fn flatten_chain<'a>(expr: &'a Expr, operator: &BinaryOperator) -> Vec<&'a Expr> {
@@ -90,7 +90,7 @@ pub(crate) fn parse_condition(expr: &Expr, scope: &Scope) -> Result<Condition, R
                 (None, Some(name)) => (name, relation.swapped(), parse_constant(left)?),
                 (Some(_), Some(other)) => {
                     let problem = format!(
-                        "columns are compared with constants; did you mean '{}', in single quotation marks?",
+                        "columns can only be compared with constants; did you mean '{}', in single quotation marks?",
                         other.text
                     );
                     return refuse(other.location, problem);
@@ -141,7 +141,7 @@ pub(crate) fn parse_condition(expr: &Expr, scope: &Scope) -> Result<Condition, R
 fn invalid_operand(expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Value(_) => {
-            "conditions compare a plain column with a constant, as in x > 5".to_owned()
+            "conditions must compare a plain column with a constant, as in x > 5".to_owned()
         }
         Expr::Function(_) => FUNCTION_IN_CONDITION_MESSAGE.to_owned(),
         other => unsupported_message(other),
@@ -174,7 +174,7 @@ fn parse_constant(expr: &Expr) -> Result<Constant, Refusal> {
         }
         _ => refuse(
             start_location(expr),
-            "a number, a text in single quotation marks, TRUE or FALSE is needed",
+            "expected a number, a string in single quotation marks, TRUE or FALSE",
         ),
     }
 }

@@ -61,7 +61,7 @@ fn parse_query(query: &Query, text: &SqlText<'_>) -> Result<ParsedQuery, Refusal
     let select = match query.body.as_ref() {
         SetExpr::Select(select) => select,
         SetExpr::SetOperation { op, right, .. } => {
-            let problem = format!("{op}: run the queries one after the other");
+            let problem = format!("{op} is not supported: run the queries one after the other");
             return refuse(right.span().start, problem);
         }
         SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
@@ -122,7 +122,7 @@ fn parse_table(select: &Select) -> Result<(String, Vec<String>), Refusal> {
                 return refuse(at, "a table name cannot be qualified with a schema");
             };
             let Some(ident) = part.as_ident() else {
-                return refuse(at, "a table's name is needed");
+                return refuse(at, "a table name is required");
             };
             if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) {
                 return refuse(at, "a table alias cannot rename columns");
@@ -132,12 +132,12 @@ fn parse_table(select: &Select) -> Result<(String, Vec<String>), Refusal> {
             Ok((name.clone(), [name].into_iter().chain(alias).collect()))
         }
         TableFactor::Table { .. } => {
-            refuse(at, "a table's name is needed, and only an alias may follow the name")
+            refuse(at, "a table name is required, and only an alias may follow the name")
         }
         TableFactor::Derived { .. } => {
             refuse(at, "subqueries are not supported: run two separate queries")
         }
-        _ => refuse(at, "a table's name is needed"),
+        _ => refuse(at, "a table name is required"),
     }
 }
 
@@ -166,7 +166,7 @@ fn check_clauses(select: &Select, text: &SqlText<'_>) -> Result<(), Refusal> {
         || !select.named_window.is_empty();
     if has_unsupported_clause {
         let problem =
-            "a query is SELECT, FROM, WHERE, GROUP BY, HAVING, ORDER BY and LIMIT, in this order";
+            "the supported clauses are SELECT, FROM, WHERE, GROUP BY, HAVING, ORDER BY and LIMIT, in this order";
         refuse(Location::empty(), problem)
     } else {
         Ok(())
@@ -249,7 +249,7 @@ fn parse_group_by(
                 None => refuse(
                     at,
                     format!(
-                        "GROUP BY {number}: no column of the answer at this position can be grouped by"
+                        "GROUP BY {number}: the select list has no groupable column at this position"
                     ),
                 ),
             };
@@ -276,7 +276,7 @@ fn parse_group_by(
             }
             (Some(aliased), _) => Ok(aliased),
             (None, Some(table_column)) => Ok(table_column),
-            (None, None) => refuse(at, "group by a column, or by bands of one: FLOOR(x / 15) * 15"),
+            (None, None) => refuse(at, "group by a column, or by bins of a column, as in FLOOR(x / 15) * 15"),
         }
     };
     exprs.iter().map(group).collect()
@@ -293,7 +293,7 @@ fn parse_order_by(query: &Query, outputs: &[Output], scope: &Scope) -> Result<Ve
         None => return Ok(Vec::new()),
         Some(OrderByKind::Expressions(exprs)) => exprs,
         Some(OrderByKind::All(_)) => {
-            return refuse(Location::empty(), "ORDER BY ALL: name the columns, or their numbers");
+            return refuse(Location::empty(), "ORDER BY ALL is not supported: list the columns by name or position");
         }
     };
     let order = |OrderByExpr { expr, options, with_fill }: &OrderByExpr| {

@@ -95,14 +95,14 @@ pub fn widths(forecast: &Forecast) -> Cells {
         |heading_text, is_text| Heading { text: heading_text, is_text, interval_of: None };
     let rows = forecast.group_sizes.map(|rows| format!("{} rows", format_thousands(rows)));
     let rows = rows.into_iter().map(|heading_text| heading(heading_text, false));
-    let columns = [heading("in a group of".to_owned(), true)].into_iter().chain(rows).collect();
+    let columns = [heading("group size".to_owned(), true)].into_iter().chain(rows).collect();
     let width = |width: &Option<f64>| match width {
         Some(width) => {
             let digits = decimals(*width);
             format!("± {}", format_thousands(format!("{width:.digits$}")))
         }
         // A group of this size has too few rows for an estimate.
-        None => "too few".to_owned(),
+        None => "too few rows".to_owned(),
     };
     let row = |(name, widths): &(String, [Option<f64>; 3])| {
         [name.clone()].into_iter().chain(widths.iter().map(width)).collect()

@@ -66,7 +66,7 @@ impl<'a> SqlText<'a> {
         if source.len() > MAX_QUERY_BYTES {
             return refuse(
                 Location::empty(),
-                format!("longer than {MAX_QUERY_BYTES} bytes: shorten the query"),
+                format!("the query is longer than {MAX_QUERY_BYTES} bytes: shorten it"),
             );
         }
         let tokens = Tokenizer::new(&DuckDbDialect, source).tokenize_with_location();
@@ -76,7 +76,7 @@ impl<'a> SqlText<'a> {
             matches!(token.token, Token::Comma | Token::Number(..) | Token::SingleQuotedString(_))
         };
         if tokens.len() - tokens.iter().filter(is_list_token).count() > MAX_TOKENS {
-            let problem = format!("more than {MAX_TOKENS} tokens: shorten the query");
+            let problem = format!("the query has more than {MAX_TOKENS} tokens: shorten it");
             return refuse(Location::empty(), problem);
         }
         Ok(Self { source, tokens })

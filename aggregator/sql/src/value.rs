@@ -194,7 +194,7 @@ pub(crate) fn unsupported_message(expr: &Expr) -> String {
             "subqueries are not supported: run two separate queries"
         }
         Expr::Case { .. } => {
-            "CASE: count or sum with a condition, as in COUNT(*) FILTER (WHERE x > 5)"
+            "CASE is not supported: count or sum with a condition, as in COUNT(*) FILTER (WHERE x > 5)"
         }
         Expr::Cast { .. } | Expr::Convert { .. } => {
             "type conversions are not needed: columns are already numbers, dates, text or booleans, and 1 / 2 is 0.5"
@@ -245,7 +245,7 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
     let location = function.name.span().start;
     let name = function.name.to_string().to_uppercase();
     if function.over.is_some() {
-        let problem = format!("{name} OVER: window functions show single rows. Use GROUP BY");
+        let problem = format!("{name} OVER: window functions would reveal single rows. Use GROUP BY");
         return refuse(location, problem);
     }
     let arguments = arguments(function)?;
@@ -253,7 +253,7 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
         if list.duplicate_treatment == Some(DuplicateTreatment::Distinct));
     if name == "SQRT" {
         let (&[operand], None) = (arguments.as_slice(), &function.filter) else {
-            return refuse(location, "SQRT has one argument, and no FILTER of its own");
+            return refuse(location, "SQRT takes one argument, and no FILTER of its own");
         };
         return Ok(Value::SquareRoot(Box::new(parse_value(operand, scope)?)));
     }
@@ -315,7 +315,7 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
         let word = if expected_arguments == 1 { "argument" } else { "arguments" };
         return refuse(
             location,
-            format!("{name} has {expected_arguments} {word} and no WITHIN GROUP"),
+            format!("{name} takes {expected_arguments} {word} and no WITHIN GROUP"),
         );
     }
     if let Aggregate::Correlation(x, y)
@@ -386,14 +386,14 @@ fn unknown_function_message(name: &str, argument: Option<&Expr>, scope: &Scope) 
         .map_or("x".to_owned(), |name| name.text);
     let quantile = |level| format!("PERCENTILE_CONT({level}) WITHIN GROUP (ORDER BY {operand})");
     match name {
-        "MIN" => format!("MIN shows a single record. Use {}", quantile("0.01")),
-        "MAX" => format!("MAX shows a single record. Use {}", quantile("0.99")),
+        "MIN" => format!("MIN would reveal a single record. Use {}", quantile("0.01")),
+        "MAX" => format!("MAX would reveal a single record. Use {}", quantile("0.99")),
         "ANY_VALUE" | "FIRST" | "LAST" | "ARG_MIN" | "ARG_MAX" | "LIST" | "ARRAY_AGG"
         | "STRING_AGG" | "GROUP_CONCAT" | "HISTOGRAM" | "MODE" => {
-            format!("{name} shows single values. Use COUNT(*) with GROUP BY {operand}")
+            format!("{name} would reveal single values. Use COUNT(*) with GROUP BY {operand}")
         }
         "PERCENTILE_DISC" | "QUANTILE" | "QUANTILE_DISC" | "APPROX_QUANTILE" => {
-            format!("{name} shows a single record. Use {}", quantile("0.5"))
+            format!("{name} would reveal a single record. Use {}", quantile("0.5"))
         }
         "APPROX_COUNT_DISTINCT" => {
             "values cannot be deduplicated across agencies; COUNT(DISTINCT ...) counts persons"
@@ -403,7 +403,7 @@ fn unknown_function_message(name: &str, argument: Option<&Expr>, scope: &Scope) 
         | "DAYNAME" | "DATE_DIFF" | "DATEDIFF" | "AGE" => time::SUPPORTED_PARTS.to_owned(),
         "ROUND" | "TRUNC" | "FORMAT" => {
             format!(
-                "{name}: leave it out. Results are already rounded to the precision of their intervals"
+                "{name} is not supported: remove it. Results are already rounded to the precision of their intervals"
             )
         }
         _ => format!(

@@ -81,7 +81,7 @@ impl Options {
     pub fn check(&self) -> anyhow::Result<()> {
         anyhow::ensure!(
             self.epsilon().is_some() || self.records_per_person.is_none(),
-            "with --epsilon none all rows of a person count: leave out --records-per-person"
+            "with --epsilon none, all rows of a person are used: remove --records-per-person"
         );
         let Some(path) = &self.svg else { return Ok(()) };
         anyhow::ensure!(!path.is_dir(), "--svg {} is a folder: name a file", path.display());

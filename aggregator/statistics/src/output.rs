@@ -57,13 +57,13 @@ impl AnalysisOutput {
         let forecast = Forecast { analysis: analysis.clone(), context, noise, rows };
         let mut report = analysis_request.request.forecast(schema, &forecast)?;
         let cost = plan.map(Cost::from_plan).transpose()?.flatten();
-        // `cost` is displayed as a percentage of a reference budget, which "That budget" refers to.
+        // `cost` is displayed as a percentage of the reference budget.
         let cost_line = match cost {
             Some(cost) => format!(
-                "Cost to each agency: {cost}. That budget pays for {:.0} such analyses.",
+                "Cost to each agency: {cost}. The reference budget pays for {:.0} such analyses.",
                 (1.0 / cost.budget_share).floor()
             ),
-            None => "No privacy budget is spent, and nothing is protected.".to_owned(),
+            None => "No privacy budget is spent, and the result has no differential privacy guarantee.".to_owned(),
         };
         let release_descriptions = query.describe(&agencies);
         report.json.insert("releases".to_owned(), json!(release_descriptions));

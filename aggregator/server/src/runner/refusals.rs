@@ -26,13 +26,13 @@ pub(super) async fn explain_refusal(store: &Store, event: Event, spec: &JobSpec)
     let code = RefusalCode::ApprovalRefused;
     let message = reason.text.strip_prefix(code.as_str()).and_then(|rest| rest.strip_prefix(": "));
     if let Some(message) = message.filter(|_| is_code(code)) {
-        reason.text = format!("{code}: a data steward there writes: \"{}\"", printable(message));
+        reason.text = format!("{code}: the agency's data steward writes: \"{}\"", printable(message));
         return Event::Refused(node, refusal, reason);
     }
     let explanation = if is_code(RefusalCode::UnknownStudy) {
         study_expiry_message(store, spec).await
     } else if is_code(RefusalCode::ApprovalRefused) && !spec.is_query() {
-        Some("a data steward there has decided against the job".to_owned())
+        Some("the agency's data steward has refused the job".to_owned())
     } else if is_code(RefusalCode::OutsideProject) && !spec.is_query() {
         Some(OUTSIDE_PROJECT.to_owned())
     } else if is_code(RefusalCode::DatasetChanged) {
@@ -88,14 +88,14 @@ mod tests {
             (
                 "01",
                 "approval-refused",
-                "approval-refused: a data steward there has decided against the job",
+                "approval-refused: the agency's data steward has refused the job",
             ),
             ("01", "dataset-changed", &format!("dataset-changed: {DATASET_CHANGED_TEXT}")),
             ("01", "budget-spent", "budget-spent"),
             (
                 "01",
                 "approval-refused: Ask in\u{202e}May.",
-                "approval-refused: a data steward there writes: \"Ask in May.\"",
+                "approval-refused: the agency's data steward writes: \"Ask in May.\"",
             ),
         ] {
             spec.study = Some(study.repeat(32));

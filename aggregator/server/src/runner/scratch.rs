@@ -15,7 +15,7 @@ pub(crate) fn folder(store: &Store) -> Arc<ScratchFolder> {
     Arc::new(ScratchFolder::new(store.folder(), |error| {
         tracing::error!(
             %error,
-            "a scratch file in the data directory failed; data that cannot be written stays in memory. Free disk \
+            "cannot use a scratch file in the data directory; data that cannot be written stays in memory. Free disk \
              space, or check the disk"
         );
     }))

@@ -65,7 +65,7 @@ impl Runner {
         let has_statement =
             self.sources.latest.as_ref().is_some_and(|latest| latest.contains_key(agency));
         if is_needed && !has_statement {
-            let text = Text::clipped("it has not signed a source statement");
+            let text = Text::clipped("the agency has not signed a source statement");
             reply.answer =
                 JobDecision::Refused { code: RefusalCode::Unsupported, detail: None, text };
         }

@@ -72,10 +72,10 @@ pub(super) fn check_weight(schema: &Schema, weight: Option<&str>) -> Result<()> 
         ColumnKind::Number { min, max, .. } if min >= 0.0 && max > 0.0 => Ok(()),
         ColumnKind::Number { min, max, .. } => {
             bail!(
-                "{name} lies between {min} and {max}, and weights must be positive or 0; choose another column for --weight"
+                "{name} lies between {min} and {max}, but weights must be non-negative; choose another column for --weight"
             )
         }
-        _ => bail!("--weight needs a column of numbers, which {name} is not"),
+        _ => bail!("--weight needs a numeric column, but {name} is not numeric"),
     }
 }
 

@@ -144,7 +144,7 @@ pub(super) fn resolve_outcome(
             let example = event.map_or("", String::as_str);
             ensure!(
                 values.len() == 2,
-                "{name} must be a number or have two values, but it has {}; name the event, as in I({name} == {example:?})",
+                "{name} must be numeric or binary, but its number of distinct values is {}; name the event, as in I({name} == {example:?})",
                 values.len()
             );
             event.cloned().map(Transformation::Is)
@@ -243,7 +243,7 @@ fn numeric_levels(quantity: &Quantity, schema: &Schema) -> Result<Vec<String>> {
     };
     ensure!(
         !values.is_empty(),
-        "{label} cannot be a category, because its values are too many or not known; use it as a number, or list its \
+        "{label} cannot be categorical, because its values are too many or not known; use it as a number, or list its \
          levels: C({label}, levels=c(1, 2, 3))"
     );
     Ok(values.iter().map(f64::to_string).collect())

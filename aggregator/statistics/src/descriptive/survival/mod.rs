@@ -80,7 +80,7 @@ impl Request for SurvivalArgs {
 /// Returns the encoded value of the event column that denotes an event: a number, or a category's index.
 fn event_value(formula: &Formula, schema: &Schema) -> Result<f64> {
     let Formula { time, event, event_level, .. } = formula;
-    let remedy = format!("say which value is the event, as in Surv({time}, {event} == VALUE)");
+    let remedy = format!("specify which value is the event, as in Surv({time}, {event} == VALUE)");
     match (&schema.column(event)?.kind, event_level) {
         (ColumnKind::Category { values }, level) => {
             let position =

@@ -293,7 +293,7 @@ impl<'a> Estimates<'a> {
         }
         if let Some(count) = totals.left_out.filter(|count| *count > 0.0) {
             warnings.push(format!(
-                "Left out for a missing value, a negative time or a group that is not listed: {}{}.",
+                "Records excluded for a missing value, a negative time or a group that is not listed: {}{}.",
                 if totals.noise > 0.0 { "about " } else { "" },
                 format_count(count)
             ));

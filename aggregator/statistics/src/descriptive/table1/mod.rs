@@ -94,7 +94,7 @@ impl Table1Args {
             _ => {
                 ensure!(
                     clip.is_none(),
-                    "--clip is for columns that are averaged, and {name} is counted by category"
+                    "--clip applies only to continuous columns, but {name} is categorical"
                 );
                 Ok(Characteristic::Category(compile_factor(schema, name)?.0))
             }

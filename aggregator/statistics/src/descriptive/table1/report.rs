@@ -298,7 +298,7 @@ fn warnings(statistics: &Table1Statistics, totals: &Totals) -> Vec<String> {
         );
     }
     if let Some(count) = totals.left_out.filter(|count| *count > 0.0) {
-        warnings.push(format!("Left out for a missing weight: {}.", format_count(count)));
+        warnings.push(format!("Records excluded for a missing weight: {}.", format_count(count)));
     }
     warnings
 }
