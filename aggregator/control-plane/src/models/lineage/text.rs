@@ -30,7 +30,8 @@ pub fn format_uses(uses: &DatasetUses) -> String {
     let DatasetUses { dataset, withdrawn, models, answers } = uses;
     let (model_count, answer_count) =
         (count(models.len(), "model"), count(answers.len(), "answer"));
-    let mut out = format!("{dataset} was used in {model_count} and {answer_count}\n");
+    // The line counts the models and answers that used the dataset. Scripts match this wording.
+    let mut out = format!("{dataset} is in {model_count} and {answer_count}\n");
     if let Some(day) = withdrawn {
         let text =
             format!("on {day}. These models were trained on the dataset: train again without it");
