@@ -57,7 +57,7 @@ impl Regression {
         let shape = shape_of(&design, context);
         let incomplete = || {
             AnalysisError(format!(
-                "the regression needs {} rounds but has {}",
+                "the regression needs the sums of {} rounds, but received {}",
                 shape.rounds,
                 sums.len()
             ))

@@ -66,16 +66,16 @@ impl Reader {
                     Transformation::IsNot(text) => *first = Transformation::Differs(code(text)?),
                     _ => {
                         return Err(fail(
-                            "the column is a category; compare it with one of its values in quotes",
+                            "the column is categorical; compare it with one of its values in quotes",
                         ));
                     }
                 },
-                _ => return Err(fail("the column is a category, but a number is needed")),
+                _ => return Err(fail("the column is categorical, but a numeric column is required")),
             }
         }
         for operation in &operations {
             if matches!(operation, Transformation::Is(_) | Transformation::IsNot(_)) {
-                return Err(fail("only a category can be compared with a text"));
+                return Err(fail("only a categorical column can be compared with a string"));
             }
             range = map_range(operation, range);
             if !(range.0.abs() <= MAX_MAGNITUDE && range.1.abs() <= MAX_MAGNITUDE) {

@@ -269,14 +269,14 @@ fn check_support(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str
         );
     }
     let response = Response::from_job(spec).ok_or("the model predicts no label")?;
-    let no_layer = "the model does not end in a linear layer with a bias of its own";
+    let no_layer = "the model does not end in a linear layer with its own bias term";
     let output_layer = spec.model.family().output_layer(&spec.data).ok_or(no_layer)?;
     let parameters = spec.model.parameters(spec.data.input_width(), spec.data.output_width());
     let sum_len = spec.model.family().forest().map(|trees| trees.sum_len(response.outputs()));
     let is_large_enough = parameters.is_some_and(|count| count >= Fit::len(response) as u64)
         && sum_len.is_none_or(|length| length >= response.coordinates());
     if !is_large_enough {
-        return Err("the model has too few parameters to carry the calibration's sums");
+        return Err("the model has too few parameters: the calibration statistics do not fit into its update vector");
     }
     Ok((response, output_layer))
 }

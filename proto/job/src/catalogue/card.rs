@@ -112,7 +112,7 @@ impl DatasetCard {
         };
         if let Some(card) = &card {
             card.collect_mistakes(&mut collected_mistakes);
-            let problem = "is filled in by the program: leave it out";
+            let problem = "is set automatically: remove it from the file";
             collected_mistakes.require(is_default(&card.facts), "facts", problem);
         }
         CardError::ensure_none("card", collected_mistakes)?;
@@ -194,8 +194,7 @@ impl DatasetCard {
         let has_valid_dates =
             self.period.len() <= 2 && self.period.iter().all(|day| is_iso_date(day));
         let in_order = self.period.is_sorted();
-        let problem = "must give the first and the last date, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; only the \
-         first one if records are still added";
+        let problem = "must give the first and the last date, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; omit the last date if records are still being added";
         collected_mistakes.require(has_valid_dates && in_order, "period", problem);
         check_required_line(
             collected_mistakes,
@@ -203,7 +202,7 @@ impl DatasetCard {
             &self.contact.name,
             MAX_TITLE_CHARS,
         );
-        let problem = "must be an address like data@nih.example";
+        let problem = "must be an email address such as data@nih.example";
         collected_mistakes.require(is_email(&self.contact.email), "contact.email", problem);
         self.terms.collect_mistakes(collected_mistakes);
         collected_mistakes.require(

@@ -92,7 +92,7 @@ impl ColumnCard {
             return format!("{unit}{min} to {max}");
         }
         if let Some(DateCard { min, max, time }) = &self.date {
-            let time_note = if *time { ", with the time of the day" } else { "" };
+            let time_note = if *time { ", with the time of day" } else { "" };
             return format!("{min} to {max}{time_note}");
         }
         let Some(CategoryCard { values }) = &self.category else { return String::new() };

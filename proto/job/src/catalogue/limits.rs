@@ -123,7 +123,7 @@ impl Limits {
         let mut found = Vec::new();
         let mut add = |key, text: String| found.push(Violation { key, text });
         if !self.allows_dataset {
-            add("datasets", format!("the dataset {} is not open to jobs", spec.dataset));
+            add("datasets", format!("jobs are not allowed on the dataset {}", spec.dataset));
         }
         if self.project_required && spec.project.is_none() {
             add("project_required", "every job has to be in a project (--project)".to_owned());
@@ -148,13 +148,13 @@ impl Limits {
                 add("exact_analyses", "analyses without noise are not allowed".to_owned());
             }
             if analysis.method().singles_out_agencies() && !self.agency_effects {
-                add("agency_effects", "a term for each agency is not allowed".to_owned());
+                add("agency_effects", "per-agency model terms are not allowed".to_owned());
             }
         }
         let local_epochs = spec.training.local.map_or(0, |local| local.epochs);
         let sums = if spec.query.is_some() { plan.main().vector_len } else { 0 };
         for (key, quantity, needed, allowed) in [
-            ("max_rounds", "secure rounds", u64::from(plan.rounds), u64::from(self.max_rounds)),
+            ("max_rounds", "secure aggregation rounds", u64::from(plan.rounds), u64::from(self.max_rounds)),
             (
                 "max_parameters",
                 "parameters",
@@ -175,7 +175,7 @@ impl Limits {
         if thresholds.u_min < self.min_survivors {
             let (u_min, required) = (thresholds.u_min, self.min_survivors);
             let remedy = if required > thresholds.n {
-                "it needs more agencies"
+                "add more agencies to the job"
             } else {
                 "raise secure_aggregation.min_survivors"
             };

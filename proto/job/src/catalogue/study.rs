@@ -115,12 +115,12 @@ impl Study {
         collected_mistakes.require(
             is_default(&study.asked),
             "asked",
-            "is filled in by the program: leave it out",
+            "is set automatically: remove it from the file",
         );
         collected_mistakes.require(
             !study.charter,
             "charter",
-            "is reserved for the program: leave it out",
+            "is reserved for internal use: remove it from the file",
         );
         let study = Self { asked, ..study };
         study.collect_mistakes(&mut collected_mistakes);
@@ -207,7 +207,7 @@ impl Study {
         for column in self.columns.iter().take(MAX_COLUMNS) {
             check_required_line(mistakes, "columns", column, MAX_NAME_CHARS);
         }
-        let problem = "must be general, health, disease:MONDO:0005148 (with the number of the disease), ancestry or methods";
+        let problem = "must be general, health, disease:MONDO:0005148 (with the MONDO ID of the disease), ancestry or methods";
         mistakes.require(self.kind().is_some(), "research", problem);
         mistakes.check(check_line("ethics", &self.ethics, MAX_TITLE_CHARS));
         mistakes.require(

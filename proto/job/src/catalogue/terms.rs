@@ -149,7 +149,7 @@ fn check_code(field: &str, full_code: &str, code_table: &[Code], mistakes: &mut 
         }
         Detail::Disease => {
             let number = detail.and_then(|d| d.strip_prefix("MONDO:"));
-            let problem = "needs the disease by its number in MONDO, as in DS:MONDO:0005148";
+            let problem = "needs the MONDO ID of the disease, as in DS:MONDO:0005148";
             (number.is_some_and(|n| is_number(n, 10)), problem)
         }
         Detail::FreeText => {

@@ -131,7 +131,7 @@ impl Draft {
 
     fn write(&self) -> String {
         let Self { origin, dataset, column, .. } = self;
-        let mut out = format!("# {origin}\n# Every setting: `aggregator reference job`.\n");
+        let mut out = format!("# {origin}\n# To list all settings, run `aggregator reference job`.\n");
         let mut line = |text: String| _ = writeln!(out, "{text}");
         line(format!("name = {}", quoted(dataset)));
         let target_name: String =

@@ -149,7 +149,7 @@ impl Target {
             Self::Count { max, exposure } => {
                 let text = match exposure {
                     Some(exposure) => format!("The exposure is {exposure:?}."),
-                    None => "There is no exposure: all rows were observed equally long.".to_owned(),
+                    None => "There is no exposure column: all rows are assumed to have the same observation time.".to_owned(),
                 };
                 let detail = decision(Topic::Exposure, text).with_option("--exposure", "COLUMN");
                 (format!("a count from 0 to {max}"), Some(detail))
@@ -180,7 +180,7 @@ impl Target {
             }
         };
         Some(format!(
-            "# Whole numbers from 0 are learned as counts (Poisson regression). For a continuous target, set min and \
+            "# Non-negative integers are modelled as counts (Poisson regression). For a continuous target, set min and \
              max and remove counts = true.\n\
              # {exposure}."
         ))

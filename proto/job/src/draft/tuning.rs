@@ -32,7 +32,7 @@ impl Texts {
     pub fn describe(&self) -> String {
         match self {
             Self::Plain(column) => {
-                format!("The model learns the whole texts of column {column:?}.")
+                format!("The model is trained on the full texts in column {column:?}.")
             }
             Self::Answers { prompt, answer } => {
                 format!(
@@ -76,7 +76,7 @@ impl TuningDraft {
         let texts = match &self.texts {
             Texts::Plain(column) => format!("column = {}", quoted(column)),
             Texts::Answers { prompt, answer } => format!(
-                "prompt = {}\nanswer = {}\n# Uses the base's chat template if it has one.\nchat = \"auto\"",
+                "prompt = {}\nanswer = {}\n# Uses the base model's chat template if it has one.\nchat = \"auto\"",
                 quoted(prompt),
                 quoted(answer)
             ),

@@ -170,7 +170,7 @@ impl EvaluationSpec {
         let holdout = self.holdout > 0.0 && self.holdout <= 0.5;
         require(holdout, "holdout", "must be above 0 and at most 0.5")?;
         let bins = (2..=200).contains(&self.bins) && self.bins.is_multiple_of(2);
-        require(bins, "bins", "must be even, 2 to 200")?;
+        require(bins, "bins", "must be an even number between 2 and 200")?;
         let noise = self.noise_multiplier.is_finite() && self.noise_multiplier > 0.0;
         require(noise, "noise_multiplier", "must be finite and positive")?;
         let Some(every) = self.every else {

@@ -100,12 +100,12 @@ pub(super) fn check_intervals(intervals: &[f64]) -> Result<(), SpecError> {
     let mut previous_end = 0.0;
     for (number, end) in (1..).zip(intervals) {
         if !(*end > 0.0 && *end <= 1e30) {
-            return refuse(format!("end {number} is {end}: must be above 0 and at most 1e30"));
+            return refuse(format!("end point {number} is {end}: must be above 0 and at most 1e30"));
         }
         // Trainers compare durations with the end points in `f32`.
         if (*end as f32) <= (previous_end as f32) {
             return refuse(format!(
-                "end {number} is {end} after {previous_end}: each must be above the one before"
+                "end point {number} is {end} after {previous_end}: end points must be strictly increasing"
             ));
         }
         previous_end = *end;
@@ -128,12 +128,12 @@ mod tests {
         assert!(cox(&[0.5, 1.0, 12.0]).validate().is_ok());
         for (invalid, expected) in [
             (&[][..], "between 1 and 256"),
-            (&[0.0, 1.0], "end 1 is 0: must be above 0"),
-            (&[1.0, f64::NAN], "end 2 is NaN"),
-            (&[1.0, f64::INFINITY], "end 2 is inf"),
-            (&[1.0, 3.0, 2.0], "end 3 is 2 after 3"),
-            (&[1.0, 1.0], "each must be above the one before"),
-            (&[1.0, 1.0 + 1e-12], "each must be above the one before"),
+            (&[0.0, 1.0], "end point 1 is 0: must be above 0"),
+            (&[1.0, f64::NAN], "end point 2 is NaN"),
+            (&[1.0, f64::INFINITY], "end point 2 is inf"),
+            (&[1.0, 3.0, 2.0], "end point 3 is 2 after 3"),
+            (&[1.0, 1.0], "end points must be strictly increasing"),
+            (&[1.0, 1.0 + 1e-12], "end points must be strictly increasing"),
         ] {
             let error = cox(invalid).validate().unwrap_err();
             assert_eq!(error.field, "model.intervals");

@@ -162,9 +162,9 @@ pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
     let binary = matches!(job.data.label.values, LabelValues::Binary { .. });
     let binary = binary && job.data.label.duration.is_none();
     let label_problem = if job.data.label.is_number() {
-        "compares positive predictions, which a numeric or count label does not have: needs a label of two values"
+        "compares positive predictions, which a numeric or count label does not have: needs a binary label"
     } else {
-        "needs a label of two values, and does not support time-to-event labels"
+        "needs a binary label, and does not support time-to-event labels"
     };
     if let Some(fairness) = &job.fairness {
         mistakes.require(binary, "fairness", label_problem);
@@ -175,7 +175,7 @@ pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
         repair.check(job, &mut mistakes);
     }
     let are_groups_used = job.fairness.is_some() || job.repair.is_some();
-    let problem = "nothing uses them: add [fairness] or [repair], or remove data.groups";
+    let problem = "the groups are unused: add [fairness] or [repair], or remove data.groups";
     mistakes.require(are_groups_used || job.data.groups.is_empty(), "data.groups", problem);
     mistakes.into_result()
 }
@@ -194,11 +194,11 @@ impl FairnessSpec {
                 mistakes.report("fairness.gate", format!("{metric} by {by}: {problem}"));
             }
         }
-        let problem = "needs held-out records to count: add [evaluation]";
+        let problem = "needs held-out records to compute its metrics: add [evaluation]";
         mistakes.require(job.evaluation.is_some(), "fairness", problem);
         let stops = job.evaluation.is_some_and(|evaluation| evaluation.stopping.is_some());
         let problem =
-            "a job with [fairness] runs all its rounds of training: remove evaluation.stopping";
+            "a job with [fairness] does not support early stopping: remove evaluation.stopping";
         mistakes.require(!stops, "evaluation.stopping", problem);
         let problem = "mode \"silo\" protects agencies as a whole, so each agency's group counts would be clipped like a single record";
         mistakes.require(job.privacy.mode != PrivacyMode::Silo, "fairness", problem);
@@ -215,7 +215,7 @@ impl FairnessSpec {
             if let Some(inputs) = inputs.filter(|inputs| *inputs >= MAX_WIDTH) {
                 let limit = MAX_WIDTH - 1;
                 let problem =
-                    format!("the last layer has {inputs} inputs, at most {limit} are possible");
+                    format!("the last layer has {inputs} inputs, but at most {limit} are supported");
                 mistakes.report("fairness.attribution", problem);
             }
         }
@@ -230,14 +230,14 @@ impl RepairSpec {
             None => mistakes.report("repair.by", "data.groups has no such column"),
             Some(groups) if groups.count() != self.keep.len() => {
                 let (rows, count) = (self.keep.len(), groups.count());
-                let problem = format!("{rows} rows for the {count} groups of {}", self.by);
+                let problem = format!("needs one row for each of the {count} groups of {}, but has {rows}", self.by);
                 mistakes.report("repair.keep", problem);
             }
             Some(_) => {
                 mistakes.require(
                     rates().all(is_share),
                     "repair.keep",
-                    "each share must be in (0, 1]",
+                    "each fraction must be in (0, 1]",
                 );
             }
         }

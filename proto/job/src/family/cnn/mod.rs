@@ -62,13 +62,13 @@ impl Family for Cnn {
         super::check_no_text(data, self.name(), "the pixels of images")?;
         for feature in &data.features {
             if let FeatureSpec::Category { column, .. } = feature {
-                let problem = format!("{column} is a category; an image's pixels are numbers");
+                let problem = format!("{column} is categorical, but pixel columns must be numeric");
                 return Err(SpecError::new("data.features", problem));
             }
         }
         let (expected, found) = (self.image.value_count(), data.input_width() as u64);
         let problem = format!(
-            "{} make {expected} values, but the features have {found}: list every pixel, row by row, with the \
+            "an image with {} has {expected} values, but the features have {found}: list every pixel, row by row, with the \
              channels of a pixel adjacent",
             self.image.describe()
         );
@@ -174,6 +174,6 @@ mod tests {
         assert!(error.problem.contains("784 values, but the features have 196"), "{error}");
         let colour = FeatureSpec::Category { column: "colour".into(), values: vec!["red".into()] };
         let error = digits.validate_for(&data(vec![block(783), colour])).unwrap_err();
-        assert!(error.to_string().contains("colour is a category"), "{error}");
+        assert!(error.to_string().contains("colour is categorical"), "{error}");
     }
 }

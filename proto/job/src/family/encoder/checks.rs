@@ -25,7 +25,7 @@ impl Encoder {
                 return Err(SpecError::new("model.lora", problem));
             }
             (None, Some(_)) => {
-                let problem = "is missing: adapters need the model that they adapt; or leave out model.lora as well to \
+                let problem = "is missing: adapters need a base model; set model.base, or remove model.lora to \
                                train all of the encoder's parameters";
                 return Err(SpecError::new("model.base", problem));
             }
@@ -54,7 +54,7 @@ impl Encoder {
     pub(super) fn check_task(&self, text: &TextSpec, data: &DataSpec) -> Result<(), SpecError> {
         let refuse = |field: &str, problem: &str| Err(SpecError::new(field, problem));
         if self.pairs != text.pair.is_some() {
-            return refuse("model.pairs", "requires data.text.pair, which names the other text");
+            return refuse("model.pairs", "requires data.text.pair, which names the column with the second text of each pair");
         }
         match (data.is_language_model(), self.masking) {
             (true, _) if self.base.is_some() => {
@@ -84,7 +84,7 @@ impl Encoder {
                 return Ok(());
             }
             let problem = format!(
-                "the tokenizer has {tokens} tokens, the model has embeddings for {vocabulary}"
+                "the tokenizer has {tokens} tokens, but the model has embeddings for only {vocabulary}"
             );
             return Err(SpecError::new("data.text.tokenizer.vocabulary", problem));
         }
@@ -93,9 +93,9 @@ impl Encoder {
             return Ok(());
         }
         let problem = format!(
-            "{vocabulary}: the byte or character tokenizer has {tokens} tokens{}; a base model with its own \
+            "is {vocabulary}, but the byte or character tokenizer has {tokens} tokens{}; a base model with its own \
              tokenizer needs kind = \"file\"",
-            if text.masked { " with the mask" } else { "" }
+            if text.masked { " including the mask token" } else { "" }
         );
         Err(SpecError::new("model.vocabulary", problem))
     }

@@ -214,7 +214,7 @@ mod tests {
             changed.frozen.push(FrozenTensor { name: "x".into(), shape: vec![1], from: None });
             network.base = Some(changed);
         });
-        assert!(unread.contains("no step reads it"), "{unread}");
+        assert!(unread.contains("is not used by any step"), "{unread}");
         let duplicate = error_after(&|network| {
             let mut changed = take_base(network);
             changed.frozen[0].name = "head".into();

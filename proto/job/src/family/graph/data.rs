@@ -44,7 +44,7 @@ impl Graph {
         let (field, problem) = match self.target {
             Some(_) if data.text.is_some() => (
                 "model.target",
-                "is for numbers, and tokens cannot be a regression target: \"decoder\" and \"encoder\" learn texts \
+                "applies only to numeric data, because tokens cannot be a regression target: use family \"decoder\" or \"encoder\" to train on texts \
                  without a label",
             ),
             Some(_) if data.has_label() => (
@@ -58,7 +58,7 @@ impl Graph {
             ),
             None if !self.intervals.is_empty() && data.label.duration.is_none() => (
                 "data.label.duration",
-                "is missing: `model.intervals` are for times to an event, which need the column with each record's \
+                "is missing: `model.intervals` applies to time-to-event targets, which need the column with each record's \
                  follow-up time",
             ),
             _ => return Ok(()),
@@ -77,11 +77,11 @@ impl Graph {
         }
         let hint = match (self.intervals.len(), outputs) {
             (0, 1) => "one logit for a binary label",
-            (0, _) => "one for each class",
-            _ => "one for each interval",
+            (0, _) => "one logit per class",
+            _ => "one output per interval",
         };
         let problem = format!(
-            "the last step gives {output_shape:?}, but the output must be [1, {outputs}]: {hint}"
+            "the last step has output shape {output_shape:?}, but the output must be [1, {outputs}]: {hint}"
         );
         Err(SpecError::new("model.steps", problem))
     }

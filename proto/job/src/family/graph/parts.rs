@@ -80,7 +80,7 @@ impl GraphInput {
                 "`count` must be the number of rows in its embedding table, 2 to {MAX_VOCABULARY}"
             )),
             (_, None) => None,
-            (_, Some(_)) => Some("`count` is for the kind \"index\": leave it out".to_owned()),
+            (_, Some(_)) => Some("`count` applies only to inputs of kind \"index\": remove `count`".to_owned()),
         }
     }
 }

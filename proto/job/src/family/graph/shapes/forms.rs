@@ -18,7 +18,7 @@ pub(super) fn map(step: &Map, scope: &Scope<'_>) -> ShapeResult {
     let given = step.with.len();
     if !(min..=max).contains(&given) {
         let wanted = if min == max { min.to_string() } else { format!("{min} or {max}") };
-        return Err(format!("`with` has {given} numbers, this function takes {wanted}"));
+        return Err(format!("`with` has length {given}, but this function requires length {wanted}"));
     }
     Ok(scope.shape(step.x)?.to_vec())
 }
@@ -51,7 +51,7 @@ pub(super) fn fill(step: &Fill, scope: &Scope<'_>) -> ShapeResult {
         (Some(y), None) => broadcast(&shape, scope.shape(y)?),
         (None, Some(Filling::Number(number))) => check_finite("number", &[number]).map(|()| shape),
         (None, Some(Filling::Word(_))) => Ok(shape),
-        _ => Err("fills with a value or a number: give exactly one of `y` and `number`".to_owned()),
+        _ => Err("needs one fill value: give exactly one of `y` and `number`".to_owned()),
     }
 }
 
@@ -102,7 +102,7 @@ pub(super) fn slice(step: &Slice, scope: &Scope<'_>) -> ShapeResult {
 
 pub(super) fn cat(step: &Cat, scope: &Scope<'_>) -> ShapeResult {
     let Some((first, others)) = step.x.split_first() else {
-        return Err("joins no values: name at least one".to_owned());
+        return Err("`x` must list at least one value to concatenate".to_owned());
     };
     let (mut output_shape, cat_dim) = (scope.shape(*first)?.to_vec(), step.dim as usize);
     let mut sum = dimension_size(&output_shape, step.dim)?;
@@ -116,7 +116,7 @@ pub(super) fn cat(step: &Cat, scope: &Scope<'_>) -> ShapeResult {
             ));
         }
         let new_sum = sum.checked_add(dimension_size(shape, step.dim)?);
-        sum = new_sum.ok_or("gives too many elements")?;
+        sum = new_sum.ok_or("the output has too many elements")?;
     }
     if let Some(size) = output_shape.get_mut(cat_dim) {
         *size = sum;
@@ -148,7 +148,7 @@ pub(super) fn constant(step: &Constant) -> ShapeResult {
         Ok(shape)
     } else {
         Err(format!(
-            "{given} numbers for {shape:?}: give one per element, or a single number for all elements"
+            "{given} numbers do not match the shape {shape:?}: give one per element, or a single number for all elements"
         ))
     }
 }
@@ -176,13 +176,13 @@ pub(super) fn broadcast(a: &[u64], b: &[u64]) -> ShapeResult {
 /// Returns the size of dimension `dim`, or an error if the shape has no such dimension.
 fn dimension_size(shape: &[u64], dim: u32) -> Result<u64, String> {
     let size = shape.get(dim as usize).copied();
-    size.ok_or_else(|| format!("{shape:?} has no dimension {dim}: they are counted from 0"))
+    size.ok_or_else(|| format!("{shape:?} has no dimension {dim}: dimensions are counted from 0"))
 }
 
 /// Rejects infinity and NaN, which TOML allows and JSON does not.
 pub(super) fn check_finite(name: &str, numbers: &[f64]) -> Result<(), String> {
     match numbers.iter().find(|number| !number.is_finite()) {
-        Some(number) => Err(format!("`{name}` has {number}: must be finite")),
+        Some(number) => Err(format!("`{name}` must be finite, but contains {number}")),
         None => Ok(()),
     }
 }

@@ -85,7 +85,7 @@ impl Graph {
         let mut names = self.tensors.iter().map(|tensor| &tensor.name).chain(frozen);
         match names.find(|name| !used.contains(name.as_str())) {
             Some(name) => {
-                let problem = format!("{name:?}: no step reads it: leave it out");
+                let problem = format!("{name:?} is not used by any step: remove the tensor");
                 Err(SpecError::new("model.tensors", problem))
             }
             None => Ok(()),
@@ -239,7 +239,7 @@ impl<'a> Scope<'a> {
         for name in names.into_iter().flatten() {
             let found = self.tensor(name)?;
             if found != wanted {
-                return Err(format!("tensor {name:?} is {found:?}, {wanted:?} is needed"));
+                return Err(format!("tensor {name:?} has shape {found:?}, expected {wanted:?}"));
             }
         }
         Ok(())
@@ -255,7 +255,7 @@ fn checked_shape(sizes: &[u32]) -> ShapeResult {
         ));
     }
     if sizes.contains(&0) {
-        return Err(format!("{sizes:?} has a size of 0"));
+        return Err(format!("{sizes:?} has a dimension of size 0"));
     }
     let shape: Shape = sizes.iter().copied().map(u64::from).collect();
     match element_count(&shape) {
