@@ -14,7 +14,7 @@ Exit codes:
   0  success; all checks passed
   1  something is missing, wrong or failed; the message says what to do
   2  the command line is wrong
-  3  evidence was refused: changed, incomplete or of another job";
+  3  evidence was refused: modified, incomplete or from another job";
 
 /// A heading, and its commands with their summaries. Lines are not wrapped, so each must be short enough for 80
 /// columns.

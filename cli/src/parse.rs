@@ -31,7 +31,7 @@ pub fn parse(arguments: &[OsString]) -> Result<Invocation, Error> {
     let mut command = tree::command();
     let matches = command.try_get_matches_from_mut(arguments);
     let matches = matches.map_err(|error| suggest_new_spelling(error, arguments))?;
-    let no_command = || tree::root().error(ErrorKind::MissingSubcommand, "give a command");
+    let no_command = || tree::root().error(ErrorKind::MissingSubcommand, "a command is required");
     let (name, subcommand_matches) = matches.subcommand().ok_or_else(no_command)?;
 
     if SHELL_SUPPORT.contains(&name) {

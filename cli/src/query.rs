@@ -32,7 +32,7 @@ const EXPLANATION: &str = "Each agency counts its own rows. Only the sum over al
 
 With --data the query runs on local files: DATADIR/AGENCY/NAME.csv (or .parquet, .jsonl) is table NAME of one simulated agency. No privacy budget is spent, and --noise 0 gives the exact answer.
 
-With --identity it goes to real agencies and spends their privacy budget; a query that was asked before costs nothing. `tributary connect` creates an identity. On the aggregator's own machine, use --data-dir instead of --identity. These two options can also be set by environment variables, which are ignored if you pass --data.";
+With --identity the query runs at real agencies and spends their privacy budget; a query that was run before costs nothing. `tributary connect` creates an identity. On the aggregator's own machine, use --data-dir instead of --identity. These two options can also be set by environment variables, which are ignored if you pass --data.";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -83,7 +83,7 @@ const ANALYSES: [(&str, &str, [&str; 2]); 4] = [
 
 const NO_SOURCE: &str = "choose a data source:
   --data DATADIR   local files, with a folder for each agency
-  --identity DIR   real agencies (`tributary connect` creates an identity; TRIBUTARY_IDENTITY can name it)
+  --identity DIR   real agencies (`tributary connect` creates an identity; TRIBUTARY_IDENTITY also sets DIR)
   --data-dir DIR   real agencies, from the aggregator's own machine";
 
 /// The command with the options of both programs. Options that only one of them has are under a heading of their own.
@@ -153,7 +153,7 @@ pub(crate) fn choose_program(merged: &mut Command, matches: &ArgMatches) -> Resu
             return Ok(Program::Simulator);
         };
         let problem = format!(
-            "--data selects local files, and --{option} is for real agencies: leave out one of them"
+            "--data selects local files, and --{option} is for real agencies: remove one of the two options"
         );
         (ErrorKind::ArgumentConflict, problem)
     } else if AGGREGATOR_OPTIONS.iter().any(|id| matches.contains_id(id)) {
@@ -161,7 +161,7 @@ pub(crate) fn choose_program(merged: &mut Command, matches: &ArgMatches) -> Resu
             return Ok(Program::Aggregator);
         };
         let problem = format!(
-            "--{option} is for local files: leave it out to query real agencies, or select files with --data DATADIR"
+            "--{option} is for local files: remove the option to query real agencies, or select files with --data DATADIR"
         );
         (ErrorKind::ArgumentConflict, problem)
     } else {

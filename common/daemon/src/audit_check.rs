@@ -65,10 +65,10 @@ impl AuditLogCheck {
         if let (Some(exported), Some(local_lines)) = (&exported, local_lines) {
             ensure!(
                 local_lines.starts_with(exported),
-                "the file is not the beginning of this {daemon_name}'s audit log"
+                "the file is not a prefix of this {daemon_name}'s audit log"
             );
             println!(
-                "the file is the beginning of this {daemon_name}'s audit log, which has {} entries",
+                "the file is a prefix of this {daemon_name}'s audit log, which has {} entries",
                 local_lines.len()
             );
         }

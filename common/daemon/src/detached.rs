@@ -34,8 +34,8 @@ pub async fn run_on_thread<T: Send + 'static>(
         // The receiver is gone if the daemon has stopped in the meantime.
         let _ = sender.send(result);
     });
-    thread.map_err(|e| format!("it cannot be started: {e}"))?;
-    receiver.await.unwrap_or_else(|_| Err("its thread ended without a result".into()))
+    thread.map_err(|e| format!("the worker thread cannot be started: {e}"))?;
+    receiver.await.unwrap_or_else(|_| Err("the worker thread ended without a result".into()))
 }
 
 /// Runs a program with `input` on standard input, and kills it after `timeout`. Its output is discarded.
@@ -48,7 +48,7 @@ pub fn run_program(
     timeout: Duration,
 ) -> Result<(), String> {
     let status = exit_status(command, input, timeout)?;
-    if status.success() { Ok(()) } else { Err(format!("it failed ({status})")) }
+    if status.success() { Ok(()) } else { Err(format!("the program failed ({status})")) }
 }
 
 /// Like [`run_program`], but returns the exit status.
@@ -62,7 +62,7 @@ pub fn exit_status(
 ) -> Result<ExitStatus, String> {
     let stdin = if input.is_some() { Stdio::piped() } else { Stdio::null() };
     command.stdin(stdin).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut child = command.spawn().map_err(|e| format!("it cannot be started: {e}"))?;
+    let mut child = command.spawn().map_err(|e| format!("the program cannot be started: {e}"))?;
     let deadline = Instant::now() + timeout;
     // Write from another thread, because a full pipe blocks if the program does not read it.
     let input_writer = child.stdin.take().zip(input).map(|(mut pipe, input)| {
@@ -70,12 +70,12 @@ pub fn exit_status(
     });
     let failure = loop {
         if let Some(Err(error)) = &input_writer {
-            break Err(format!("it cannot be given its input: {error}"));
+            break Err(format!("cannot write to the program's standard input: {error}"));
         }
         match child.try_wait() {
             Ok(Some(status)) => return Ok(status),
             Ok(None) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
-            Ok(None) => break Err(format!("it was killed after {} s", timeout.as_secs())),
+            Ok(None) => break Err(format!("the program was killed after {} s", timeout.as_secs())),
             Err(error) => break Err(error.to_string()),
         }
     };

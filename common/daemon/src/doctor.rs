@@ -155,12 +155,12 @@ impl Report {
             let report = serde_json::json!({"ready": ready, "problems": problems, "notes": notes});
             println!("{report:#}");
         } else {
-            print!("{}{}", self.to_text(), if ready { "nothing prevents work\n" } else { "" });
+            print!("{}{}", self.to_text(), if ready { "no blocking problems found\n" } else { "" });
         }
         match self.problems.len() {
             0 => Ok(()),
-            1 => anyhow::bail!("1 problem prevents work"),
-            count => anyhow::bail!("{count} problems prevent work"),
+            1 => anyhow::bail!("1 blocking problem found"),
+            count => anyhow::bail!("{count} blocking problems found"),
         }
     }
 
@@ -205,8 +205,8 @@ mod tests {
             let options = DoctorOptions { ignore, ..DoctorOptions::default() };
             report().print(&options).map_err(|error| error.to_string())
         };
-        assert_eq!(outcome(&["mode", "car"]).unwrap_err(), "2 problems prevent work");
-        assert_eq!(outcome(&["card:a"]).unwrap_err(), "1 problem prevents work");
+        assert_eq!(outcome(&["mode", "car"]).unwrap_err(), "2 blocking problems found");
+        assert_eq!(outcome(&["card:a"]).unwrap_err(), "1 blocking problem found");
         assert_eq!(outcome(&["card"]), Ok(()));
     }
 }

@@ -62,7 +62,7 @@ impl Body {
         let problem = match self.chunks.recv_timeout(self.timeout) {
             Ok(Ok(chunk)) => return Ok((!chunk.is_empty()).then_some(chunk)),
             Ok(Err(error)) => error.to_string(),
-            Err(RecvTimeoutError::Timeout) => format!("no data for {:?}", self.timeout),
+            Err(RecvTimeoutError::Timeout) => format!("no data received for {:?}", self.timeout),
             Err(error @ RecvTimeoutError::Disconnected) => error.to_string(),
         };
         Err(Failure::Transient(problem, None))

@@ -56,7 +56,7 @@ const MAX_CONFIG_BYTES: u64 = 64 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum HubError {
     /// The name is neither a valid model name nor a directory.
-    #[error("{0:?} is not the name of a model, such as distilbert/distilgpt2, nor a folder here")]
+    #[error("{0:?} is neither a model name, such as distilbert/distilgpt2, nor a local folder")]
     Name(String),
     /// The hub does not have a file.
     #[error(
@@ -105,9 +105,9 @@ pub enum HubError {
 
 fn access_advice(has_token: bool) -> &'static str {
     if has_token {
-        "If it is gated, accept its terms on the hub with the account of your token"
+        "If the model is gated, accept its terms on the hub with the account of your token"
     } else {
-        "If it is gated or private, run `hf auth login` or set HF_TOKEN"
+        "If the model is gated or private, run `hf auth login` or set HF_TOKEN"
     }
 }
 

@@ -55,7 +55,7 @@ impl fmt::Display for DiskProblem {
         match self.cause {
             DiskCause::Full => write!(
                 f,
-                "there is no room left in {folder}: free some space (`df -h {quoted_folder}` shows the free space)"
+                "there is no space left in {folder}: free some space (`df -h {quoted_folder}` shows the free space)"
             ),
             DiskCause::ReadOnly => write!(
                 f,
@@ -94,7 +94,7 @@ mod tests {
             Some(DiskProblem { cause, folder: folder.into() }.to_string())
         };
         for (kind, word) in [
-            (ErrorKind::StorageFull, "no room left in /var/lib/x"),
+            (ErrorKind::StorageFull, "no space left in /var/lib/x"),
             (ErrorKind::ReadOnlyFilesystem, "/var/lib/x is on a disk that is mounted read-only"),
             (ErrorKind::PermissionDenied, "may not write into /var/lib/x"),
         ] {

@@ -330,7 +330,7 @@ impl<S: Source> DeliveryTask<S> {
 
     fn drop_refused(&self, call: &[Notification], failure: &Failure) {
         tracing::warn!(
-            "follow: {} permanently refuses {}, now available only through `audit export`: {}",
+            "follow: {} permanently refuses audit log {} (still available through `audit export`): {}",
             self.target.name,
             entry_range(call),
             failure.problem

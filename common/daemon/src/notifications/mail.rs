@@ -70,7 +70,7 @@ impl Mail {
     }
 
     pub(super) fn without_recipients(config: &FollowConfig, dir: &Path) -> Result<Self, String> {
-        let from = parse_mailbox(config.from.as_deref().ok_or("`from` has to name the sender")?)?;
+        let from = parse_mailbox(config.from.as_deref().ok_or("`from` must be set to the sender's mail address")?)?;
         let smtp = config.smtp.as_deref().unwrap_or_default();
         let (encryption, default_port) = match smtp.split_once("://") {
             Some(("smtp+starttls", _)) => (Encryption::StartTls, 587),
@@ -78,7 +78,7 @@ impl Mail {
             Some(("smtp", _)) => (Encryption::None, 25),
             _ => {
                 return Err(
-                    "`smtp` has to name the server: smtp+starttls://HOST, smtps://HOST or smtp://HOST".into(),
+                    "`smtp` must be set to the mail server's URL: smtp+starttls://HOST, smtps://HOST or smtp://HOST".into(),
                 );
             }
         };

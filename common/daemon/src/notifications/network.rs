@@ -29,7 +29,7 @@ impl Server {
     pub(super) fn parse(text: &str, default_port: u16) -> Result<Self, String> {
         let url = parse_url(text)?;
         if !matches!(url.path(), "" | "/") || url.query().is_some() {
-            return Err("nothing may follow host and port".into());
+            return Err("the URL must end after the host and port".into());
         }
         Self::from_url(&url, default_port)
     }
@@ -54,7 +54,7 @@ impl fmt::Display for Server {
 
 /// Parses a URL and rejects embedded credentials. Errors omit the URL, because its path may be secret.
 pub(super) fn parse_url(text: &str) -> Result<Url, String> {
-    let url = Url::parse(text).map_err(|error| format!("not an address: {error}"))?;
+    let url = Url::parse(text).map_err(|error| format!("invalid URL: {error}"))?;
     if !url.username().is_empty() || url.password().is_some() {
         return Err(
             "the URL must not contain a user or password: secrets are read from files".into()

@@ -60,7 +60,7 @@ impl Notification {
             id: format!("test-{}", now.as_nanos()),
             at: format_utc(now.as_secs()),
             kind: "test".into(),
-            text: format!("a test by {by}: notifications arrive here"),
+            text: format!("test notification sent by {by}"),
             line: String::new(),
             sequence: 0,
         }

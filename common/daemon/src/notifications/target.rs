@@ -147,7 +147,7 @@ impl Target {
     pub(super) fn check(&self) -> Result<(), String> {
         match &self.transport {
             Transport::File(path) if !path.parent().is_some_and(Path::is_dir) => {
-                Err(format!("there is no folder for {}", path.display()))
+                Err(format!("the parent folder of {} does not exist", path.display()))
             }
             Transport::Program(path, _) if !path.is_file() => {
                 Err(format!("there is no program {}", path.display()))
@@ -173,7 +173,7 @@ impl Target {
         });
         // `TIMEOUT` limits each step of a call, so the whole call may take several times as long.
         let sent = tokio::time::timeout(4 * TIMEOUT, sent).await;
-        let sent = sent.unwrap_or_else(|_| Err("the call timed out".into()));
+        let sent = sent.unwrap_or_else(|_| Err("the delivery timed out".into()));
         let (mut result, mut report) =
             sent.unwrap_or_else(|problem| (Err(problem.into()), Report::default()));
         let problem = result.as_mut().err().map(|failure| &mut failure.problem);

@@ -70,7 +70,7 @@ impl WebHook {
         }
         let is_collector = collector.is_some();
         let format = match config.format.as_deref().map(BodyFormat::parse).transpose()? {
-            Some(_) if is_collector => return Err("a collector has no `format`".into()),
+            Some(_) if is_collector => return Err("`format` does not apply to an OpenTelemetry collector".into()),
             None | Some(BodyFormat::Json) if config.whole_record => Some(BodyFormat::Json),
             Some(_) if config.whole_record => {
                 return Err("the whole audit log needs format = \"json\"".into());
@@ -170,7 +170,7 @@ impl WebHook {
         let Some(file) = &self.path_file else { return Ok(self.url.clone()) };
         let joined = self.url.join(&network::read_secret_line(file)?).ok();
         joined.filter(|url| url.origin() == self.url.origin()).ok_or_else(|| {
-            format!("{} must hold a path or an address at {}", file.display(), self.origin())
+            format!("{} must hold a URL path, or a full URL that begins with {}", file.display(), self.origin())
         })
     }
 
@@ -205,7 +205,7 @@ fn signing_key(file: &Path) -> Result<hmac::Key, String> {
     let bytes = Zeroizing::new(match secret.strip_prefix("whsec_") {
         Some(encoded) => STANDARD
             .decode(encoded)
-            .map_err(|_| format!("{}: no Base64 follows whsec_", file.display()))?,
+            .map_err(|_| format!("{}: the secret after the prefix whsec_ is not valid Base64", file.display()))?,
         None => secret.as_bytes().to_vec(),
     });
     Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes))

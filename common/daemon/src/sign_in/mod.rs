@@ -120,7 +120,7 @@ impl RelyingParty {
         }
         // Check the `iss` parameter to prevent mix-up attacks (RFC 9207).
         if callback.iss.is_some_and(|issuer| issuer != self.provider.settings.issuer) {
-            return Err(Refusal::Token("the answer comes from another issuer"));
+            return Err(Refusal::Token("the response comes from another issuer"));
         }
         if let Some(error) = callback.error {
             let description =

@@ -10,14 +10,14 @@ const MAX_CHARS: usize = 256;
 pub enum Refusal {
     /// The identity provider is unreachable. The cause is only logged.
     #[error(
-        "Your organisation's sign-in cannot be reached from this site. Try again in a few minutes."
+        "Your organisation's sign-in provider cannot be reached from this site. Try again in a few minutes."
     )]
     ProviderUnavailable(String),
     /// An error occurred at this site. The cause is only logged.
     #[error("Sign-in to this site is unavailable at the moment. The site's log has the reason.")]
     Internal(String),
     /// The provider's response does not match the settings.
-    #[error("Your organisation's sign-in and this site are not set up for each other: {0}.")]
+    #[error("The settings of this site and of your organisation's sign-in provider do not match: {0}.")]
     Misconfigured(String),
     /// The callback belongs to another browser or is a replay.
     #[error(
@@ -25,19 +25,19 @@ pub enum Refusal {
     )]
     UnknownSignIn,
     /// The provider denied the request.
-    #[error("Your organisation's sign-in has denied access. Its reason: {0}.")]
+    #[error("Your organisation's sign-in provider has denied access. Its reason: {0}.")]
     Declined(String),
     /// The ID token is invalid.
-    #[error("The token from your organisation's sign-in cannot be accepted: {0}.")]
+    #[error("The token from your organisation's sign-in provider cannot be accepted: {0}.")]
     Token(&'static str),
     /// The token was issued for another application (OpenID Connect client).
     #[error(
-        "The token from your organisation's sign-in is for another application than this site."
+        "The token from your organisation's sign-in provider is for another application, not for this site."
     )]
     Audience,
     /// The token is not valid at the current time.
     #[error(
-        "The token from your organisation's sign-in is not valid now: by this site's clock it was made {minutes} \
+        "The token from your organisation's sign-in provider is not valid now: by this site's clock it was issued {minutes} \
          minutes in the {side}. One of the two clocks is probably wrong."
     )]
     Clock {
@@ -48,7 +48,7 @@ pub enum Refusal {
     },
     /// The token lacks a value that the settings require, such as an assurance level.
     #[error(
-        "This site needs a sign-in whose \"{claim}\" is {accepted}, and your organisation's sign-in says \"{found}\"."
+        "This site needs the claim \"{claim}\" to be {accepted}, but your organisation's sign-in provider sent \"{found}\"."
     )]
     RequiredClaim {
         /// The claim's name.
@@ -60,12 +60,12 @@ pub enum Refusal {
     },
     /// The named claim contains no groups.
     #[error(
-        "Your organisation's sign-in names no groups of yours (in the claim \"{0}\"), so you have no role at this site."
+        "Your organisation's sign-in provider lists no groups for you (in the claim \"{0}\"), so you have no role at this site."
     )]
     NoGroups(String),
     /// The provider omitted the groups, or their number exceeds the limit.
     #[error(
-        "You are in more groups than a token can list. Your organisation's sign-in must be configured to send only \
+        "You are in more groups than a token can list. Your organisation's sign-in provider must be configured to send only \
          the groups that this site uses."
     )]
     TooManyGroups,

@@ -48,7 +48,7 @@ impl ReleaseKey {
         let pem = tributary_files::read_secret(path).map_err(|error| refuse(error.to_string()))?;
         let pair = parse_key_pair(&pem).ok_or_else(|| {
             refuse(
-                "holds no ECDSA P-384 key: restore it, or move it away so that a new key is generated"
+                "the file holds no ECDSA P-384 key: restore the file, or move it away so that a new key is generated"
                     .into(),
             )
         })?;
