@@ -171,7 +171,7 @@ impl SignedSource {
             return Err(refuse("signed for another job"));
         }
         if statement.dataset != job.spec().dataset {
-            return Err(refuse("about a dataset other than the job's"));
+            return Err(refuse("names a dataset other than the job's"));
         }
         if statement.study.is_some() && statement.study != job.spec().study {
             return Err(refuse("names a study other than the job's"));
@@ -190,7 +190,7 @@ impl SignedWithdrawal {
         let refuse = |problem: &str| format!("of {agency:?}: {problem}");
         let key = agency_key(agency, job).ok_or_else(|| refuse("not an agency of this job"))?;
         if *dataset != job.spec().dataset {
-            return Err(refuse("about a dataset other than the job's"));
+            return Err(refuse("names a dataset other than the job's"));
         }
         let signature = hex::decode(signature).unwrap_or_default();
         key.verify(&withdrawal_digest(agency, dataset, *at).0, &signature)

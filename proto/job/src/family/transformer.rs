@@ -18,12 +18,12 @@ pub(super) fn check_memory(microbatch: u32, context: u32, logits: u32) -> Result
     let positions = u64::from(microbatch) * u64::from(context);
     let problem = if positions > MAX_MICROBATCH_POSITIONS {
         format!(
-            "{microbatch} windows of {context} tokens are more than {MAX_MICROBATCH_POSITIONS} \
+            "{microbatch} windows of {context} tokens exceed the limit of {MAX_MICROBATCH_POSITIONS} \
              positions"
         )
     } else if positions * u64::from(logits) > MAX_MICROBATCH_LOGITS {
         format!(
-            "{positions} positions with {logits} logits each are more than \
+            "{positions} positions with {logits} logits each exceed the limit of \
              {MAX_MICROBATCH_LOGITS} values"
         )
     } else {

@@ -34,14 +34,14 @@ impl Job {
         let state = self.plan.read_state(state)?;
         if state.clip_factor.is_some() && self.plan.main().count_scale().is_none() {
             return refuse(
-                "it has an adaptive clip norm, but the job's clip norm is fixed".to_owned(),
+                "has an adaptive clip norm, but the job's clip norm is fixed".to_owned(),
             );
         }
         if (state.second_moment.is_some(), state.control.is_some())
             != optional_vectors(&self.spec().training)
         {
             return refuse(
-                "it comes from an optimiser or algorithm other than the job's".to_owned(),
+                "was produced by an optimiser or algorithm other than the job's".to_owned(),
             );
         }
         self.plan.check_evaluations(&state)?;

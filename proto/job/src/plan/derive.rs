@@ -30,7 +30,7 @@ impl Plan {
         let (counts, agencies) = (declared.len(), spec.agencies.len());
         if counts != agencies {
             return Err(PlanError::Size(format!(
-                "{counts} declared record counts for {agencies} agencies; give one each"
+                "{counts} declared record counts for {agencies} agencies; give one count per agency"
             )));
         }
         if let Some((agency, _)) = spec.agencies.iter().zip(declared).find(|(_, n)| **n == 0) {

@@ -135,7 +135,7 @@ impl QuerySpec {
             let interval_names = [format!("{name}_low"), format!("{name}_high")];
             let [low, high] = interval_names.map(|name| names.insert(name));
             if !(names.insert(name.clone()) && low && high) {
-                errors.report("answer.columns", format!("two are called {name:?}"));
+                errors.report("answer.columns", format!("duplicate column name {name:?}"));
             }
         }
         let is_valid = |formula: &&Formula| {
@@ -144,7 +144,7 @@ impl QuerySpec {
                 && formula.compile(self, layout).is_some()
         };
         if !formulas.iter().all(is_valid) {
-            let problem = "a formula is too deep, or reads a sum that no table has";
+            let problem = "a formula is nested too deeply, or refers to a sum that is not in `tables`";
             errors.report("answer", problem);
         }
         let depth_is_valid =
@@ -196,14 +196,14 @@ impl Key {
                 );
             }
             Self::Numbers { values, .. } => {
-                errors.require(is_number, field, "needs a column of numbers");
+                errors.require(is_number, field, "needs a numeric column");
                 let ascending = values.is_sorted_by(|a, b| a < b);
                 let finite = values.iter().all(|value| value.is_finite());
                 let is_valid = values.len() <= MAX_VALUES && ascending && finite;
                 errors.require(is_valid, field, "must list at most 1,000 ascending numbers");
             }
             Self::Bands { width, first, count, times, .. } => {
-                errors.require(is_number, field, "needs a column of numbers");
+                errors.require(is_number, field, "needs a numeric column");
                 let positive = width.is_finite() && *width > 0.0 && times.is_finite();
                 errors.require(positive, field, "needs a finite width above 0");
                 let first_is_exact = first.unsigned_abs() < 1 << 52;
@@ -320,7 +320,7 @@ fn check_filter(field: &str, filter: Option<&Filter>, columns: &Columns) -> Resu
                 let listed = columns.get(column).map(Column::values).unwrap_or_default();
                 let listed: BTreeSet<&String> = listed.iter().collect();
                 let known = values.iter().all(|value| listed.contains(value));
-                errors.require(known, field, "asks for a value that its column does not list");
+                errors.require(known, field, "refers to a value that is not among the column's listed values");
                 (column, Some(false))
             }
         };

@@ -85,25 +85,25 @@ impl Plan {
                 return Ok(());
             }
             _ if self.is_analysis => {
-                return refuse("it has sums that do not match the rounds of its analysis");
+                return refuse("the analysis sums do not match the number of rounds");
             }
             (None, None) => return Ok(()),
             (Some(gate), Some(sums)) => (gate, sums),
             (None, Some(_)) => {
-                return refuse("it has fairness sums, but the job has no fairness gate");
+                return refuse("has fairness sums, but the job has no fairness gate");
             }
             (Some(_), None) => {
-                return refuse("it has no fairness sums, but the job has a fairness gate");
+                return refuse("has no fairness sums, but the job has a fairness gate");
             }
         };
         let lengths = self.stored_sum_lengths().into_iter();
         let fits = sums.iter().zip(lengths).all(|(sum, length)| sum.len() == length);
         if sums.len() != self.schedule.fairness_rounds_in(state.completed) as usize || !fits {
-            return refuse("it has fairness sums that do not match its rounds");
+            return refuse("the fairness sums do not match the number of rounds");
         }
         match sums.as_slice() {
             [first, _, ..] if !gate.leaves_a_gap(first) => {
-                refuse("it has rounds after its fairness verdict had ended the job")
+                refuse("has rounds after the fairness verdict that ended the job")
             }
             _ => Ok(()),
         }

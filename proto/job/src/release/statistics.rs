@@ -100,7 +100,7 @@ impl OperationPlan {
         };
         let noisy = names(true).map(|names| {
             format!(
-                "noise hides how far the values of {names} spread, so standardisation may scale these columns down \
+                "noise dominates the estimated variance of {names}, so standardisation may scale these columns down \
                  too much: use more {units}, narrower bounds or a lower privacy.statistics_noise_multiplier, or set \
                  scaling = \"unit\" to scale by the bounds alone"
             )
@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn variance_warning_distinguishes_noise_from_wide_bounds() {
         let noisy = warnings(100, 0.3).join(" ");
-        assert!(noisy.starts_with("noise hides how far the values of x spread"), "{noisy}");
+        assert!(noisy.starts_with("noise dominates the estimated variance of x,"), "{noisy}");
         assert!(noisy.contains("more records") && !noisy.contains("close together"), "{noisy}");
         assert!(warnings(100_000, 0.3).is_empty());
         let narrow = warnings(100_000, 0.001).join(" ");

@@ -130,7 +130,7 @@ impl FeatureSpec {
             Self::Category { values, .. } => {
                 let distinct: BTreeSet<_> = values.iter().collect();
                 let is_valid = !values.is_empty() && distinct.len() == values.len();
-                require(is_valid, &field, "needs distinct values, at least one")
+                require(is_valid, &field, "needs at least one value, without duplicates")
             }
             Self::Block { count, .. } => {
                 require(*count > 0, &field, "needs a count of at least one")

@@ -47,7 +47,7 @@ impl Graph {
             return Ok(());
         }
         let problem = format!(
-            "the last step gives {output_shape:?}, but the output must have one number per target ({target_len} in \
+            "the last step has output shape {output_shape:?}, but the output must have one number per target ({target_len} in \
              total), in any shape"
         );
         Err(SpecError::new("model.steps", problem))
@@ -73,7 +73,7 @@ fn check_no_category(data: &DataSpec, input_len: u64) -> Result<(), SpecError> {
             && end > input_len
         {
             let problem = format!(
-                "{column} is a category, which cannot be a regression target: make it an input of the network, or \
+                "{column} is categorical, and cannot be a regression target: make it an input of the network, or \
                  the label of a separate job"
             );
             return Err(SpecError::new("data.features", problem));

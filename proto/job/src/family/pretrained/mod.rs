@@ -189,7 +189,7 @@ impl Family for Pretrained {
         errors.check(check_line("model.base", &self.base, 256));
         if errors.check(self.resolved.check()) {
             errors.check(self.lora.validate(self.resolved.network.layers));
-            let problem = "0 leaves nothing to train";
+            let problem = "must be at least 1: with 0 layers there is nothing to train";
             errors.require(self.lora.layers != Some(0), "model.lora.layers", problem);
             let targets = self.resolved.network.check_targets(&self.lora.targets);
             errors.check(targets.map_err(|problem| SpecError::new("model.lora.targets", problem)));

@@ -140,7 +140,7 @@ impl Architecture {
         }
         let has_valid_counts =
             self.parameters < 1 << 42 && self.linear_parameters <= self.parameters;
-        require(has_valid_counts, FIELD, "the numbers of parameters are impossible")?;
+        require(has_valid_counts, FIELD, "the parameter counts are too large or inconsistent")?;
         let count: usize = self.maps.iter().map(|group| group.blocks.len().max(1)).sum();
         require(
             count <= MAX_LINEAR_LAYERS,

@@ -39,7 +39,7 @@ pub struct Pixels {
 
 /// Checks that the data suits the model's task.
 pub(super) fn check(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> {
-    let problem = "this base model was pinned to learn a label: set data.label, or rerun `tributary model pin` on the \
+    let problem = "this base model was pinned for classification: set data.label, or rerun `tributary model pin` on the \
         unpinned job file";
     require(!model.task().has_head() || data.has_label(), "data.label", problem)?;
     let problem = "this base model was pinned to generate text: leave the label out, or rerun `tributary model pin` \
@@ -79,7 +79,7 @@ fn check_tokens(model: &Transformers, text: &TextSpec) -> Result<(), SpecError> 
         && alphabet.tokens.len() == tokens as usize
         && alphabet.first.max(alphabet.last) < base_vocabulary
         && token_ids.all(|token| (-1..i64::from(base_vocabulary)).contains(&token));
-    let problem = "does not fit the job's characters or the base model: rerun `tributary model pin` on the unpinned \
+    let problem = "does not match the job's character tokenizer or the base model: rerun `tributary model pin` on the unpinned \
         job file";
     require(fits, "model.resolved.alphabet", problem)
 }

@@ -64,7 +64,7 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
         noise: omit this setting, or use mode \"none\"";
     errors.require(is_valid, "model.candidates", candidates_problem);
     let is_plain_sgd = training.optimiser == OptimiserKind::Sgd && training.momentum == 0.0;
-    let unsupported_problem = "has no meaning with trees, whose leaf values are computed directly from each round's \
+    let unsupported_problem = "does not apply to trees, whose leaf values are computed directly from each round's \
         sum: omit this setting";
     for (field, is_unset) in [
         ("training.optimiser", is_plain_sgd),

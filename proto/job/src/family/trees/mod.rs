@@ -195,7 +195,7 @@ impl Family for Trees {
             Method::Centred => 2..=bins(0) as u32 - 1,
             Method::Random | Method::Greedy => 0..=0,
         };
-        let problem = "must be 2 to 156 with method \"centred\", and left out with the others";
+        let problem = "must be 2 to 156 with method \"centred\", and omitted with other methods";
         errors.require(bins.contains(&self.histogram_bins), "model.histogram_bins", problem);
         if !self.intervals.is_empty() {
             errors.check(check_intervals(&self.intervals));
@@ -209,12 +209,12 @@ impl Family for Trees {
         require(self.columns == Self::column_cardinalities(data), "model.columns", problem)?;
         match (&data.label.duration, self.intervals.is_empty()) {
             (Some(_), true) => {
-                let problem = "is missing: the ends of the intervals into which time is divided, in the unit of the durations, \
+                let problem = "is missing: list the end points of the time intervals, in the unit of the durations, \
                  such as [7, 14, 30, 90]. They are public: choose them without looking at the data";
                 Err(SpecError::new("model.intervals", problem))
             }
             (None, false) => {
-                let problem = "is missing: `model.intervals` are for times to an event, which need the column with each record's \
+                let problem = "is missing: `model.intervals` applies to time-to-event targets, which need the column with each record's \
                  follow-up time";
                 Err(SpecError::new("data.label.duration", problem))
             }

@@ -55,9 +55,9 @@ impl Predecessor {
     pub fn verify(new: &Manifest, manifest: &[u8], certificate: &[u8]) -> Result<Self, StartError> {
         let to_error = |e: &dyn std::fmt::Display| StartError(e.to_string());
         let start =
-            new.start.as_ref().ok_or_else(|| to_error(&"the new job's manifest names none"))?;
+            new.start.as_ref().ok_or_else(|| to_error(&"not specified in the new job's manifest"))?;
         if JobHash::from_canonical(manifest).to_string() != start.job {
-            return Err(StartError(format!("this is not the manifest of job {}", start.job)));
+            return Err(StartError(format!("the supplied manifest does not belong to job {}", start.job)));
         }
         let text = std::str::from_utf8(manifest).map_err(|e| to_error(&e))?;
         let job = Job::from_canonical(text).map_err(|e| to_error(&e))?;
@@ -84,7 +84,7 @@ impl Predecessor {
     pub fn model(&self, state: &[u8]) -> Result<StartModel, StartError> {
         let state = self.job.plan().read_state(state).map_err(|e| StartError(e.to_string()))?;
         if state.hash(&self.job.hash()) != self.state {
-            return Err(StartError("this is not its certified state".to_owned()));
+            return Err(StartError("the supplied state is not its certified state".to_owned()));
         }
         let parameters = state.released_parameters().to_vec();
         if !parameters.iter().all(|value| value.is_finite()) {
@@ -107,7 +107,7 @@ impl Predecessor {
 pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), StartError> {
     let old = &manifest.spec;
     if let Some(project) = old.project.as_ref().filter(|_| old.project != new.project) {
-        return Err(StartError(format!("its model stays in its project {project}")));
+        return Err(StartError(format!("its model may be used only in project {project}")));
     }
     let (previous, current) = (&old.data, &new.data);
     let sections = [
@@ -224,7 +224,7 @@ impl Job {
                 return Err(StartError(format!("the state of job {} is not available", start.job)));
             }
             (Some(_), None) => {
-                return Err(StartError("the new job's manifest names none".to_owned()));
+                return Err(StartError("not specified in the new job's manifest".to_owned()));
             }
         };
         let is_forest = self.plan().forest_grower.is_some();

@@ -135,10 +135,10 @@ impl Plan {
             (None, None) => return Ok(()),
             (Some(rules), Some(evaluations)) => (rules, evaluations),
             (None, Some(_)) => {
-                return refuse("it has evaluations, but the job has no periodic evaluations");
+                return refuse("has evaluations, but the job has no periodic evaluations");
             }
             (Some(_), None) => {
-                return refuse("it has no evaluations, but the job evaluates periodically");
+                return refuse("has no evaluations, but the job evaluates periodically");
             }
         };
         let length = self.evaluation().map_or(0, |e| e.vector_len as usize);
@@ -146,7 +146,7 @@ impl Plan {
         if evaluations.sums.len() != expected_count
             || evaluations.sums.iter().any(|s| s.len() != length)
         {
-            return refuse("it has a number of evaluations that does not match its rounds");
+            return refuse("the number of evaluations does not match the number of rounds");
         }
         let stopping = rules.evaluate(&evaluations.sums);
         let earlier_sums =
@@ -154,11 +154,11 @@ impl Plan {
         let last = state.completed.checked_sub(1).and_then(|round| self.operation(round));
         let last_was_evaluation = last.is_some_and(|last| last.operation.is_evaluation());
         if rules.evaluate(earlier_sums).stops || (stopping.stops && !last_was_evaluation) {
-            return refuse("it has rounds after its evaluations had ended the job");
+            return refuse("has rounds after the evaluation that ended the job");
         }
         let best = stopping.best.filter(|_| rules.keep == Keep::Best);
         if evaluations.best.as_ref().map(|b| b.evaluation as usize) != best {
-            return refuse("it has a best evaluation that does not match its sums");
+            return refuse("the best evaluation does not match the evaluation sums");
         }
         Ok(())
     }

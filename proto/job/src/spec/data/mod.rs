@@ -176,7 +176,7 @@ impl DataSpec {
             if text.trim() == text {
                 Ok(())
             } else {
-                Err(SpecError::new(field, format!("{text:?} has blanks around it")))
+                Err(SpecError::new(field, format!("{text:?} has leading or trailing whitespace")))
             }
         };
         check_column_name("data.label.column", &self.label.column)?;
@@ -233,7 +233,7 @@ impl DataSpec {
         errors.check(groups::check(self));
         if let Some(text) = &self.text {
             errors.check(text.validate(self));
-            let problem = "has no meaning with text: a time-to-event label needs tabular features";
+            let problem = "does not apply to text data: a time-to-event label needs tabular features";
             errors.require(self.label.duration.is_none(), "data.label.duration", problem);
             errors.check(self.validate_persons(&BTreeSet::new()));
             return errors.into_result();
@@ -242,7 +242,7 @@ impl DataSpec {
         let has_target = self.has_label() || self.targets_are_features();
         errors.require(has_target, "data.label", NO_LABEL);
         if self.features.is_empty() || self.input_width() > MAX_INPUTS {
-            errors.report("data.features", "must give between 1 and 160,000 inputs");
+            errors.report("data.features", "must produce between 1 and 160,000 model inputs");
             return errors.into_result();
         }
         let mut columns = BTreeSet::new();
@@ -250,14 +250,14 @@ impl DataSpec {
             errors.check(feature.validate());
             for column in feature.columns() {
                 let problem = if column == self.label.column {
-                    format!("{column} is the label")
+                    format!("{column} is the label and cannot be a feature")
                 } else if self
                     .label
                     .auxiliary_column()
                     .is_some_and(|auxiliary| *auxiliary == column)
                 {
                     let role = if self.label.duration.is_some() { "duration" } else { "exposure" };
-                    format!("{column} is the {role}, a part of the label")
+                    format!("{column} is the {role} column of the label and cannot be a feature")
                 } else if columns.contains(&column) {
                     format!("{column} is listed twice")
                 } else {

@@ -169,12 +169,12 @@ impl LabelSpec {
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         if let Some(duration) = &self.duration {
-            let problem = format!("{duration} is the label's own column");
+            let problem = format!("{duration} is already the label column");
             require(*duration != self.column, "data.label.duration", problem)?;
-            let problem = "a time to an event needs a binary label: set `positive` (event) and `negative` (censored)";
+            let problem = "a time-to-event target needs a binary label: set `positive` (event) and `negative` (censored)";
             require(matches!(self.values, LabelValues::Binary { .. }), "data.label", problem)?;
         }
-        let problem = format!("{} is the label's own column", self.column);
+        let problem = format!("{} is already the label column", self.column);
         require(self.exposure.as_ref() != Some(&self.column), "data.label.exposure", problem)?;
         self.check_weights()?;
         match &self.values {

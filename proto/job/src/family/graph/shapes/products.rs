@@ -8,7 +8,7 @@ pub(super) fn linear(step: &Linear, scope: &Scope<'_>) -> ShapeResult {
     let (x, weight) = (scope.shape(step.x)?, scope.tensor(&step.weight)?);
     let ([batch_dims @ .., width], [out, in_features]) = (x, weight) else {
         return Err(format!(
-            "needs a value [.., in] and a weight [out, in], not {x:?} and {weight:?}"
+            "needs an input of shape [.., in] and a weight of shape [out, in], not {x:?} and {weight:?}"
         ));
     };
     if width != in_features {
@@ -28,7 +28,7 @@ pub(super) fn norm(step: &Norm, scope: &Scope<'_>) -> ShapeResult {
     let affine_shape = match (step.kind, step.groups) {
         (NormOver::Group, Some(groups)) => {
             let [_, channels, ..] = x else {
-                return Err(format!("reads {x:?}: needs [n, channels, ..]"));
+                return Err(format!("the input has shape {x:?}, expected [n, channels, ..]"));
             };
             if !channels.is_multiple_of(groups.into()) {
                 return Err(format!(
@@ -69,11 +69,11 @@ pub(super) fn norm(step: &Norm, scope: &Scope<'_>) -> ShapeResult {
 pub(super) fn embedding(step: &Embedding, scope: &Scope<'_>) -> ShapeResult {
     let (x, weight) = (scope.shape(step.x)?, scope.tensor(&step.weight)?);
     let [rows, width] = weight else {
-        return Err(format!("its weight is {weight:?}: needs [rows, width]"));
+        return Err(format!("`weight` has shape {weight:?}, expected [rows, width]"));
     };
     let needed = scope.embedding_rows(step.x).unwrap_or_default();
     if *rows < needed {
-        return Err(format!("its table has {rows} rows, {needed} are needed"));
+        return Err(format!("the embedding table needs {needed} rows, but has {rows}"));
     }
     Ok(concat_shapes(x, &[*width]))
 }
@@ -81,7 +81,7 @@ pub(super) fn embedding(step: &Embedding, scope: &Scope<'_>) -> ShapeResult {
 pub(super) fn matmul(step: &Matmul, scope: &Scope<'_>) -> ShapeResult {
     let (x, y) = (scope.shape(step.x)?, scope.shape(step.y)?);
     let ([batch_dims @ .., n, k], [y_batch_dims @ .., y_rows, m]) = (x, y) else {
-        return Err(format!("needs values [.., n, k] and [.., k, m], not {x:?} and {y:?}"));
+        return Err(format!("needs operands of shapes [.., n, k] and [.., k, m], not {x:?} and {y:?}"));
     };
     if k != y_rows {
         return Err(format!(
@@ -100,7 +100,7 @@ pub(super) fn attention(step: &Attention, scope: &Scope<'_>) -> ShapeResult {
     ) = (q, k, v)
     else {
         return Err(format!(
-            "needs three values of two dimensions or more as `q`, `k` and `v`, not {q:?}, {k:?}, {v:?}"
+            "`q`, `k` and `v` need at least two dimensions each, but have shapes {q:?}, {k:?}, {v:?}"
         ));
     };
     if width != key_width || keys != value_rows {
@@ -118,7 +118,7 @@ pub(super) fn attention(step: &Attention, scope: &Scope<'_>) -> ShapeResult {
         Some(mask) => {
             let mask = scope.shape(mask)?;
             if broadcast(mask, &scores)? != scores {
-                return Err(format!("a mask of {mask:?} does not fit scores of {scores:?}"));
+                return Err(format!("a mask of shape {mask:?} does not match attention scores of shape {scores:?}"));
             }
         }
         None if step.adds_mask => {
@@ -132,18 +132,18 @@ pub(super) fn attention(step: &Attention, scope: &Scope<'_>) -> ShapeResult {
 pub(super) fn recurrent(step: &Recurrent, scope: &Scope<'_>) -> ShapeResult {
     let x = scope.shape(step.x)?;
     let [n, time_steps, in_features] = x else {
-        return Err(format!("the input is {x:?}: needs [n, time_steps, in]"));
+        return Err(format!("the input has shape {x:?}, expected [n, time_steps, in]"));
     };
     let (state, gates) = (scope.tensor(&step.state_weight)?, step.kind.gates());
     let (rows, width) = match state {
         [rows, width] if width.checked_mul(gates) == Some(*rows) => (rows, width),
         _ => {
-            return Err(format!("`state_weight` is {state:?}: needs [{gates} * width, width]"));
+            return Err(format!("`state_weight` has shape {state:?}, expected [{gates} * width, width]"));
         }
     };
     let input = scope.tensor(&step.input_weight)?;
     if input != [*rows, *in_features] {
-        return Err(format!("`input_weight` is {input:?}, {:?} is needed", [rows, in_features]));
+        return Err(format!("`input_weight` has shape {input:?}, expected {:?}", [rows, in_features]));
     }
     scope.check_tensors([&step.input_bias, &step.state_bias], &[*rows])?;
     Ok(vec![*n, *time_steps, *width])

@@ -17,7 +17,7 @@ pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
     let (x, weight) = (scope.shape(step.x)?, scope.tensor(&step.weight)?);
     // The weight is `[out, in / groups, ..]`, or `[in, out / groups, ..]` for a transposed convolution.
     let [first, second, kernel @ ..] = weight else {
-        return Err(format!("its weight is {weight:?}: needs [out, channels / groups, ..]"));
+        return Err(format!("`weight` has shape {weight:?}, expected [out, channels / groups, ..]"));
     };
     let ([n, channels], sizes) = split_spatial(x, kernel.len())?;
     let per_axis =
@@ -27,7 +27,7 @@ pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
     let padding = per_axis("padding", &step.padding, 0)?;
     let output_padding = per_axis("output_padding", &step.output_padding, 0)?;
     if !step.transposed && !step.output_padding.is_empty() {
-        return Err("`output_padding` is for transposed convolutions: leave it out".to_owned());
+        return Err("`output_padding` applies only to transposed convolutions: remove it".to_owned());
     }
     let groups = u64::from(step.groups);
     let (in_channels, out_channels) = if step.transposed {
@@ -103,7 +103,7 @@ pub(super) fn pool(step: &Pool, scope: &Scope<'_>) -> ShapeResult {
         return Ok(concat_shapes(&batch_and_channels, &checked_shape(&step.to)?));
     }
     if step.without_padding && step.f == Pooling::Max {
-        return Err("`without_padding` is for mean pooling: leave it out".to_owned());
+        return Err("`without_padding` applies only to mean pooling: remove it".to_owned());
     }
     let size = per_dimension("size", &step.size, sizes.len(), 1)?;
     let stride = if step.stride.is_empty() {
@@ -113,7 +113,7 @@ pub(super) fn pool(step: &Pool, scope: &Scope<'_>) -> ShapeResult {
     };
     let padding = per_dimension("padding", &step.padding, sizes.len(), 0)?;
     if padding.iter().zip(&size).any(|(padding, size)| *padding > size / 2) {
-        return Err("`padding` must be at most half of a window".to_owned());
+        return Err("`padding` must be at most half of the window size".to_owned());
     }
     let windows = size.iter().zip(&stride).zip(&padding);
     let output_sizes = sizes.iter().zip(windows);
@@ -140,10 +140,10 @@ fn pooled_size(input_size: u64, [size, stride, padding]: [u64; 3], ceil: bool) -
 pub(super) fn resize(step: &Resize, scope: &Scope<'_>) -> ShapeResult {
     let (batch_and_channels, _) = split_spatial(scope.shape(step.x)?, step.to.len())?;
     if step.align_corners && step.f == Interpolation::Nearest {
-        return Err("`align_corners` is not for `nearest`: leave out `align_corners`".to_owned());
+        return Err("`align_corners` does not apply to `nearest`: remove `align_corners`".to_owned());
     }
     if step.f == Interpolation::Cubic && step.to.len() != 2 {
-        return Err("`cubic` is for two dimensions: use `linear`".to_owned());
+        return Err("`cubic` requires two spatial dimensions: use `linear`".to_owned());
     }
     Ok(concat_shapes(&batch_and_channels, &checked_shape(&step.to)?))
 }
@@ -161,7 +161,7 @@ pub(super) fn pad(step: &Pad, scope: &Scope<'_>) -> ShapeResult {
     for (size, padding_pair) in shape.iter_mut().rev().zip(pairs) {
         let sum =
             padding_pair.iter().try_fold(*size, |sum, amount| sum.checked_add(u64::from(*amount)));
-        *size = sum.ok_or("gives too many elements")?;
+        *size = sum.ok_or("the output has too many elements")?;
     }
     Ok(shape)
 }
