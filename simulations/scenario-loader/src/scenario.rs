@@ -111,7 +111,7 @@ impl Scenario {
         let refuse = |problem: String| SimulationError::Scenario { path: path.to_owned(), problem };
         let file: ScenarioFile = tributary_settings::read(text).map_err(|e| {
             let sweep_advice = find_sweep_key(text).map(|key| {
-                format!("{key}: makes it a sweep, which `simulate sweep {}` runs", quoted(path))
+                format!("{key}: is a sweep setting: run this file with `simulate sweep {}`", quoted(path))
             });
             refuse(
                 sweep_advice
@@ -342,7 +342,7 @@ fn override_job(
     }
     if let Some(count) = agencies {
         if count > job.agencies.len() {
-            return Err(format!("agencies: {count}, but the job names {}", job.agencies.len()));
+            return Err(format!("agencies: {count} requested, but the job lists only {}", job.agencies.len()));
         }
         job.agencies.truncate(count);
     }
@@ -561,10 +561,10 @@ mod tests {
             ("seed =", "data = \"x\"\nseed =", "give exactly one source"),
             ("seed =", "tables.decimal = \",\"\nseed =", "this scenario generates its tables"),
             ("seed =", "tables.encodin = \"x\"\nseed =", "did you mean `encoding`?"),
-            ("[synthetic]", "[[vary]]\nmode = \"none\"\n[synthetic]", "vary: makes it a sweep"),
+            ("[synthetic]", "[[vary]]\nmode = \"none\"\n[synthetic]", "vary: is a sweep setting"),
             ("seed = ", "seeds = ", "toy.toml` runs"),
             ("agencies = 5", "agencies = 4", "synthetic.agencies"),
-            ("seed =", "agencies = 9\nseed =", "the job names 5"),
+            ("seed =", "agencies = 9\nseed =", "the job lists only 5"),
             ("seed =", "agencies = 2\nseed =", "between 3 and 2000"),
             ("seed =", "rounds = 0\nseed =", "training.rounds"),
             ("from_round = ", "from_round = 9", "from_round"),

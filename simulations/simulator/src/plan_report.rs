@@ -249,7 +249,7 @@ impl PlanReport {
             };
             format!("{records}{kind}, for the {} by {by:?}", metric.name().replace('_', " "))
         };
-        let section = Section::new("Groups of people")
+        let section = Section::new("Fairness gate")
             .paragraph("Held-out records that each group needs; with fewer, no model can pass the fairness gate")
             .list(self.gate.iter().map(line));
         (!self.gate.is_empty()).then_some(section)

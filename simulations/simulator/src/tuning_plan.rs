@@ -94,7 +94,7 @@ impl TuningPlan {
         let section = Section::new("Tuning").facts([
             ("passes over the data", format!("{:.2}", self.passes)),
             (
-                "memory of a node",
+                "memory per node",
                 self.memory_bytes.map(|bytes| format!("about {:.1} GiB with libtorch", gib(bytes))).unwrap_or_default(),
             ),
             (
@@ -102,7 +102,7 @@ impl TuningPlan {
                 format!("about {full:.1} GiB; {mixed:.1} GiB in bfloat16, {four_bit:.1} GiB with a 4-bit base"),
             ),
             (
-                "time of a round",
+                "time per round",
                 format!("up to about {seconds} s on one processor core of the largest agency"),
             ),
             (

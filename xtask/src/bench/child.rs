@@ -45,7 +45,7 @@ pub fn run(command: &mut Command, logs: &Path, name: &str, timeout: Duration) ->
         )
     };
     let status = loop {
-        match group.child.try_wait().context("cannot wait for a program")? {
+        match group.child.try_wait().context("cannot wait for the benchmark process")? {
             Some(status) => break status,
             None if Instant::now() >= deadline => {
                 drop(group);

@@ -58,10 +58,10 @@ impl BudgetLedger {
                 _ => continue,
             };
             let number = |key: &str| fields[key].as_u64();
-            let job = fields["job"].as_str().context("an entry names no job")?;
+            let job = fields["job"].as_str().context("a budget ledger entry has no job")?;
             let (round, attempt) = number("round")
                 .zip(number("attempt"))
-                .context("an entry has no round or attempt")?;
+                .context("a budget ledger entry has no round or attempt")?;
             list.push((job.to_owned(), u32::try_from(round)?, u16::try_from(attempt)?));
         }
         Ok(ledger)

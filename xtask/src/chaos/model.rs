@@ -14,9 +14,9 @@ pub fn parameters(path: &Path) -> Result<Vec<f32>> {
 }
 
 fn parse(bytes: &[u8]) -> Result<Vec<f32>> {
-    let (length, rest) = bytes.split_first_chunk::<8>().context("it is too short")?;
+    let (length, rest) = bytes.split_first_chunk::<8>().context("the file is too short")?;
     let length = usize::try_from(u64::from_le_bytes(*length))?;
-    let header = rest.get(..length).context("its header is cut off")?;
+    let header = rest.get(..length).context("the header is truncated")?;
     let data = rest.get(length..).unwrap_or_default();
     let header: serde_json::Map<String, Value> = serde_json::from_slice(header)?;
     let mut out = Vec::new();
@@ -27,12 +27,12 @@ fn parse(bytes: &[u8]) -> Result<Vec<f32>> {
         let offset = |i: usize| tensor["data_offsets"][i].as_u64();
         let (from, to) = offset(0).zip(offset(1)).context("a tensor has no offsets")?;
         let range = usize::try_from(from)?..usize::try_from(to)?;
-        let part = data.get(range).with_context(|| format!("{name} is cut off"))?;
+        let part = data.get(range).with_context(|| format!("tensor {name} is truncated"))?;
         let (numbers, remainder) = part.as_chunks::<4>();
         ensure!(remainder.is_empty(), "the size of {name} is not a multiple of 4 bytes");
         out.extend(numbers.iter().map(|n| f32::from_le_bytes(*n)));
     }
-    ensure!(!out.is_empty(), "it has no parameters");
+    ensure!(!out.is_empty(), "the file has no parameters");
     Ok(out)
 }
 

@@ -194,7 +194,7 @@ fn complete(
     let data = job.entry("data").or_insert_with(|| Table::new().into());
     let text =
         data.as_table_mut().and_then(|data| data.get_mut("text")).and_then(Value::as_table_mut);
-    let text = text.ok_or("needs texts: specify the column in data.text")?;
+    let text = text.ok_or("the base model needs text data: specify the column in data.text")?;
     let default_context =
         if text.contains_key("messages") { CONVERSATION_CONTEXT } else { DEFAULT_CONTEXT };
     let context = i64::from(default_context).min(positions.unwrap_or(i64::MAX));
@@ -220,7 +220,7 @@ fn complete(
             // Do not add the end token to a pinned job, but warn instead, because the job must be simulated exactly as
             // it would be submitted.
             Some(end) if is_pinned => on_note(&format!(
-                "the base ends texts with {end}, but this job trains it to end with another token: add end = {end:?} to [data.text]"
+                "the base model ends texts with {end}, but this job trains it to end with another token: add end = {end:?} to [data.text]"
             )),
             Some(end) => _ = text.insert("end".into(), end.into()),
             None => {}

@@ -183,7 +183,7 @@ fn pixels(folder: &Path, config: &Json) -> Result<Pixels, String> {
             .find_map(|size| size.get(key).or(size.get("shortest_edge")).unwrap_or(size).as_u64());
         found
             .and_then(|side| u32::try_from(side).ok())
-            .ok_or(format!("its {PREPROCESSOR_CONFIG} has no size"))
+            .ok_or(format!("the base model's {PREPROCESSOR_CONFIG} has no size"))
     };
     let channels = config.get("num_channels").and_then(Json::as_u64).unwrap_or(3).min(64) as usize;
     let normalises = settings.get("do_normalize").and_then(Json::as_bool).unwrap_or(true);
@@ -193,7 +193,7 @@ fn pixels(folder: &Path, config: &Json) -> Result<Pixels, String> {
         Some(Json::Number(value)) => {
             Ok(value.as_f64().map(|value| vec![value; channels]).unwrap_or_default())
         }
-        _ => Err(format!("its {PREPROCESSOR_CONFIG} has no {key}")),
+        _ => Err(format!("the base model's {PREPROCESSOR_CONFIG} has no {key}")),
     };
     Ok(Pixels {
         height: side("height")?,

@@ -30,9 +30,9 @@ pub use tables::TablesArgs;
 
 const EXIT_CODES: &str = "Exit codes:
   0  done, and all checks passed
-  1  something is missing, wrong or failed; the message says what to do
+  1  an input is missing or invalid, or an operation failed; the message says what to do
   2  the command line is wrong
-  3  evidence was refused: changed, incomplete or of another job
+  3  evidence was refused: modified, incomplete or from another job
 
 SIMULATE_LOG=info shows the logs of nodes and coordinator (debug: everything).";
 
@@ -249,7 +249,7 @@ impl Command {
 }
 
 const RUN_EXAMPLE: &str = "A whole scenario:
-  job = \"job.toml\"                       # what is learned, from which columns, how privately
+  job = \"job.toml\"                       # the model, columns and privacy settings
   seed = 1
   partition = { table = \"records.csv\" }  # split among the job's agencies
 

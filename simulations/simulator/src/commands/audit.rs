@@ -77,7 +77,7 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
     }
     if let Some(path) = &args.statement {
         let copy = write_annotated_statement(path, &subject, &report)?;
-        eprintln!("statement with the lower bound: {}", copy.display());
+        eprintln!("privacy statement with the audit's lower bound on epsilon: {}", copy.display());
     }
     Ok(())
 }

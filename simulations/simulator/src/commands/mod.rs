@@ -60,7 +60,7 @@ pub fn run(cli: Cli) -> Result<()> {
             let written = generate::run(&args.options, configure_trainer(&args.training)?)?;
             println!("{}", written.tuned.trim());
             if let Some(base) = written.base {
-                println!("\nthe base alone:\n{}", base.trim());
+                println!("\nthe base model without fine-tuning:\n{}", base.trim());
             }
             Ok(())
         }
@@ -167,7 +167,7 @@ fn print_summary(summary: &Summary, out: &Path) {
         println!("           {trees:.4} federated, with boosted trees instead of this model");
     }
     if let Some((name, quality)) = summary.best_silo() {
-        println!("           {quality:.4} best agency alone ({name})");
+        println!("           {quality:.4} best single-agency model ({name})");
     }
     if let Some(Calibration { kind, loss, means, .. }) = &summary.calibration {
         let pooled_text = pooled(summary.pooled_test_log_loss);
@@ -199,7 +199,7 @@ fn print_summary(summary: &Summary, out: &Path) {
     summary.canaries.iter().for_each(|exposure| println!("canaries   {}", exposure.describe()));
     match summary.epsilon {
         Some(epsilon) => println!("privacy    epsilon {epsilon:.3} at delta {:e}", summary.delta),
-        None => println!("privacy    none promised"),
+        None => println!("privacy    no differential privacy guarantee"),
     }
     let total = summary.seconds.get("total").copied().unwrap_or(0.0);
     if summary.simulated && summary.epsilon.is_some() {

@@ -44,7 +44,7 @@ pub fn run(args: &SweepArgs) -> Result<()> {
         }
     };
     let on_infeasible = |InfeasibleCells { name, problem }: &InfeasibleCells| {
-        eprintln!("warning: {name} is left out, the others are run: {problem}");
+        eprintln!("warning: skipping {name}, running the other cells: {problem}");
     };
     let table = with_progress(training, |trainer, on_status| {
         let options = (options, args.assets.as_deref());

@@ -265,8 +265,8 @@ mod tests {
             let Cell { method, settings, .. } = cells.unwrap().swap_remove(0);
             Row { what: method, settings, ..Row::default() }.label()
         };
-        assert_eq!(label("[0.1, 100]"), "each alone, no privacy, partition.alpha 0.1");
-        assert_eq!(label("[100, 0.1]"), "each alone, no privacy, partition.alpha 100");
-        assert_eq!(label("1"), "each alone, no privacy");
+        assert_eq!(label("[0.1, 100]"), "single agency, no privacy, partition.alpha 0.1");
+        assert_eq!(label("[100, 0.1]"), "single agency, no privacy, partition.alpha 100");
+        assert_eq!(label("1"), "single agency, no privacy");
     }
 }

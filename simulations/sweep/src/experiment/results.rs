@@ -186,7 +186,7 @@ impl Row {
     pub fn label(&self) -> String {
         let what = match self.what {
             TrainingMethod::Pooled => "pooled",
-            TrainingMethod::Alone => "each alone",
+            TrainingMethod::Alone => "single agency",
             TrainingMethod::Cyclic => "cyclic",
             TrainingMethod::Federated => return self.mode.clone(),
         };
@@ -236,8 +236,8 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
 /// A metric: its column name, display name, display factor, decimal places and accessor.
 pub type Figure = (&'static str, &'static str, f64, usize, fn(&Run) -> Option<f64>);
 
-/// All metrics. Each becomes a column if any run has it. A site is an agency, and "own offsets" are per-agency logit
-/// offsets.
+/// All metrics. Each becomes a column if any run has it. A site is an agency, and per-agency offsets are added to the
+/// logits.
 pub const FIGURES: [Figure; 10] = [
     ("accuracy", "accuracy, %", 100.0, 1, |run| run.accuracy),
     ("explained", EXPLAINED, 1.0, 3, |run| run.explained),
@@ -246,8 +246,8 @@ pub const FIGURES: [Figure; 10] = [
     ("auc", "AUC", 1.0, 3, |run| run.auc),
     ("bits", "bits per token", 1.0, 3, |run| run.bits),
     ("backdoor_success", "backdoor success, %", 100.0, 1, |run| run.backdoor_success),
-    ("offset_auc", "AUC, own offsets", 1.0, 3, |run| Some(run.with_offsets?.auc)),
-    ("offset_accuracy", "accuracy, own offsets, %", 100.0, 1, |r| Some(r.with_offsets?.accuracy)),
+    ("offset_auc", "AUC with per-agency offsets", 1.0, 3, |run| Some(run.with_offsets?.auc)),
+    ("offset_accuracy", "accuracy with per-agency offsets, %", 100.0, 1, |r| Some(r.with_offsets?.accuracy)),
     ("own_auc", "AUC within an agency", 1.0, 3, |run| Some(run.quality?.own_auc)),
 ];
 

@@ -123,7 +123,7 @@ pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<JobSpec, Strin
         // An integer `agencies = N` selects the first N agencies of the job.
         let names = job.get("agencies").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
         let first = usize::try_from(*count).ok().and_then(|count| names.get(..count));
-        let problem = || format!("vary: {count} agencies, but the job names {}", names.len());
+        let problem = || format!("vary: {count} agencies requested, but the job lists only {}", names.len());
         let first = first.ok_or_else(problem)?.to_vec();
         overrides.insert("agencies".to_owned(), Value::Array(first));
     }
@@ -243,7 +243,7 @@ pub fn merge(job: &mut Table, overrides: Table) {
 fn unknown_name_message(what: &str, name: &str, known: Vec<&str>) -> String {
     match nearest(name, known.iter().copied()) {
         Some(suggestion) => format!("vary: unknown {what} `{name}`; did you mean `{suggestion}`?"),
-        None => format!("vary: unknown {what} `{name}`, there are {}", known.join(", ")),
+        None => format!("vary: unknown {what} `{name}`; expected one of {}", known.join(", ")),
     }
 }
 

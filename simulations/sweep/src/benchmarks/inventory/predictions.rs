@@ -40,7 +40,7 @@ pub fn compute_quality(
     let (aucs, accuracies): (Vec<f64>, Vec<f64>) =
         per_agency.filter_map(|(predictions, _)| auc_and_accuracy(predictions)).unzip();
     let Some((auc, accuracy)) = all.filter(|_| !aucs.is_empty()) else {
-        let text = "the model is not finite, or all held-out descriptions have the same class";
+        let text = "the model's predictions are not finite, or all held-out descriptions have the same class";
         return Err(SimulationError::Trainer(text.into()));
     };
     let (own_auc, own_accuracy) = (mean_and_deviation(&aucs).0, mean_and_deviation(&accuracies).0);

@@ -50,7 +50,7 @@ impl Tables {
         let (dir, mut all) = (DataDir::new(root), self.header.clone());
         for (agency, [train, test]) in &self.silos {
             if train.is_empty() || test.is_empty() {
-                let problem = "needs rows to train on and rows that are held out";
+                let problem = "needs both training rows and held-out rows";
                 return Err(SimulationError::Data(format!("{agency} {problem}")));
             }
             make_folder(&root.join(agency))?;
