@@ -45,13 +45,13 @@ pub fn run_undisturbed(federation: &mut Federation, rounds: u32) -> Result<Vec<f
         let status = watch.status(&mut federation.processes)?;
         match status.state {
             State::Done => break,
-            State::Failed => bail!("the undisturbed job failed: {}", status.reason),
+            State::Failed => bail!("the fault-free reference job failed: {}", status.reason),
             _ => interrupt::sleep(POLL)?,
         }
     }
     let (folder, verification_error) = federation.export_and_verify(&id)?;
     if let Some(verification_error) = verification_error {
-        bail!("the undisturbed job does not verify: {verification_error}");
+        bail!("the fault-free reference job does not verify: {verification_error}");
     }
     model::parameters(&folder.join("model.safetensors"))
 }
@@ -222,7 +222,7 @@ fn check(
         summary.wrong_sums += 1;
         summary
             .findings
-            .push(format!("{id}: a parameter differs by {distance} from the undisturbed model"));
+            .push(format!("{id}: a parameter differs by {distance} from the fault-free reference model"));
     }
     let job_log =
         fs::read_to_string(folder.join("rounds.jsonl")).context("cannot read the job log")?;

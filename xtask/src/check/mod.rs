@@ -89,7 +89,7 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     }
     if args.quick {
         println!(
-            "\n== other tests, doc tests, documentation and licences: left to `cargo xtask test`"
+            "\n== other tests, doc tests, documentation and licences: skipped (run `cargo xtask test`)"
         );
     } else if is_installed(cargo(repo, ["deny", "--version"])) {
         let title = "licences and advisories";

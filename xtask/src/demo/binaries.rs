@@ -27,7 +27,7 @@ pub fn find_or_build(repo: &Repo, folder: Option<&Path>, profile: Profile) -> Re
 /// Checks that `folder` contains all three programs, and returns it.
 fn in_folder(folder: &Path) -> Result<PathBuf> {
     for program in PROGRAMS.map(|name| folder.join(name)) {
-        ensure!(program.is_file(), "there is no {}", program.display());
+        ensure!(program.is_file(), "executable not found: {}", program.display());
     }
     Ok(folder.to_owned())
 }

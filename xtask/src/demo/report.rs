@@ -41,7 +41,7 @@ pub fn print(
     let path = context.out.path("summary.json");
     let text = files::read_text(&path)?;
     let summary: Summary = serde_json::from_str(&text)
-        .with_context(|| format!("{} is not as expected", path.display()))?;
+        .with_context(|| format!("cannot parse {}", path.display()))?;
     println!("{}", summary.describe(context.job.agencies.len(), crash_plan));
     if context.job.is_shortened {
         println!("  The run was shortened, so the full demo's targets do not apply.");
@@ -93,7 +93,7 @@ impl Summary {
                 "\n  Privacy: epsilon {epsilon:.3} at delta {:e} (mode {}), for every record",
                 self.delta, self.mode
             ),
-            None => format!("\n  Privacy: none promised (mode {})", self.mode),
+            None => format!("\n  Privacy: no differential privacy guarantee (mode {})", self.mode),
         });
         lines.extend(self.remarks.iter().map(|remark| format!("  Note: {remark}")));
         lines.extend(crash_plan.map(|crash_plan| self.describe_crash(crash_plan)));
@@ -166,6 +166,6 @@ mod tests {
         assert_eq!(summary(0.729).verdict().matches("MISSED").count(), 2);
         let non_private = Summary { epsilon: None, ..summary(0.74) };
         assert_eq!(non_private.verdict().matches("MISSED").count(), 1);
-        assert!(non_private.describe(2, None).contains("none promised"));
+        assert!(non_private.describe(2, None).contains("no differential privacy guarantee"));
     }
 }

@@ -29,7 +29,7 @@ impl Programs {
         let trainer = repo.libtorch_link().join("lib").is_dir();
         if !trainer {
             println!(
-                "  without {TRAINER}: `cargo xtask setup` downloads the libtorch that it is built with"
+                "  skipping {TRAINER}: `cargo xtask setup` downloads the libtorch that it is built with"
             );
         }
         let mut command = command(repo, profile, trainer);
@@ -87,7 +87,7 @@ pub fn required_glibc_version(program: &Path) -> Result<String> {
     let bytes = files::read(program)?;
     let newest = newest_glibc(&bytes);
     newest.map(|minor| format!("2.{minor}")).with_context(|| {
-        format!("{} names no version of glibc: is it a program for Linux?", program.display())
+        format!("{} references no glibc version: is it a Linux executable?", program.display())
     })
 }
 

@@ -23,7 +23,7 @@ pub fn install_for_long_tests() {
     }
     if !runs("npm", &["--version"]) {
         install_if_possible(
-            "Node.js, for the provider in the tests of sign-in",
+            "Node.js, for the identity provider in the sign-in tests",
             &["nodejs", "npm"],
         );
     }
@@ -132,9 +132,9 @@ fn install_if_possible(description: &str, packages: &[&str]) {
         println!("  not installed: {description}; those tests may be skipped");
         return;
     }
-    println!("  installing by apt: {description}");
+    println!("  installing with apt: {description}");
     if let Err(problem) = install(packages) {
-        println!("  that failed, and tests will be skipped: {problem:#}");
+        println!("  installation failed, so the tests that need it will be skipped: {problem:#}");
     }
 }
 

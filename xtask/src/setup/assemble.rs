@@ -39,7 +39,7 @@ pub const STAMP: &str = "MADE-FROM";
 /// Assembles libtorch in the temporary sibling folder `partial`, moves it to `home`, and removes `partial`.
 pub fn make(home: &Path, partial: &Path) -> Result<()> {
     println!(
-        "  making libtorch {} out of Python wheels: a download of 540 MB, 490 MB on disk",
+        "  assembling libtorch {} from Python wheels: a download of 540 MB, 490 MB on disk",
         TORCH.version
     );
     let work = Workspace::create(partial)?;
@@ -59,13 +59,13 @@ pub fn make(home: &Path, partial: &Path) -> Result<()> {
     }
     link_stub(&out.join("lib"))?;
     try_loading(&out.join("lib"), work.path())?;
-    fs::write(out.join(STAMP), stamp()).context("cannot write libtorch's stamp")?;
+    fs::write(out.join(STAMP), stamp()).context("cannot write libtorch's stamp file")?;
     if home.exists() {
         fs::rename(home, work.path().join("replaced"))
             .with_context(|| format!("cannot move {} away", home.display()))?;
     }
     fs::rename(&out, home).with_context(|| format!("cannot create {}", home.display()))?;
-    println!("  libtorch: {} (made)", home.display());
+    println!("  libtorch: {} (assembled)", home.display());
     Ok(())
 }
 

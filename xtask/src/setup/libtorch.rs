@@ -52,7 +52,7 @@ pub fn ensure(repo: &Repo, found: Installation) -> Result<()> {
     let home = match found {
         Installation::Own(path) => {
             println!(
-                "  libtorch: {} (your own; unset LIBTORCH and remove {} to have one fetched)",
+                "  libtorch: {} (user-provided; unset LIBTORCH and remove {} to download libtorch instead)",
                 path.display(),
                 repo.libtorch_link().display()
             );
@@ -94,7 +94,7 @@ fn user_libtorch(variable: Option<PathBuf>, repo: &Repo) -> Result<Option<PathBu
             path.display()
         );
     }
-    let full = path.canonicalize().with_context(|| format!("cannot follow {}", path.display()))?;
+    let full = path.canonicalize().with_context(|| format!("cannot resolve {}", path.display()))?;
     Ok(Some(full))
 }
 

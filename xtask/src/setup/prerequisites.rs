@@ -22,5 +22,5 @@ pub fn check(needs_pip: bool) -> Result<()> {
     if problems.is_empty() {
         return Ok(());
     }
-    bail!("something must be installed first:\n  - {}", problems.join("\n  - "))
+    bail!("prerequisites are missing:\n  - {}", problems.join("\n  - "))
 }

@@ -46,7 +46,7 @@ pub fn executable(messages: &str, name: &str) -> Result<PathBuf> {
         .filter_map(|line| serde_json::from_str::<Value>(line).ok())
         .find(|message| message.pointer("/target/name") == Some(&Value::from(name)))
         .and_then(|message| message.get("executable")?.as_str().map(PathBuf::from))
-        .with_context(|| format!("the build made no program `{name}`"))
+        .with_context(|| format!("the build produced no executable `{name}`"))
 }
 
 /// Runs a command on the terminal.
@@ -72,7 +72,7 @@ pub fn capture(command: &mut Command) -> Result<String> {
         bail!("`{}` failed ({})\n{}", describe(command), output.status, tail(&stderr, 12));
     }
     String::from_utf8(output.stdout)
-        .with_context(|| format!("`{}` wrote something that is not text", describe(command)))
+        .with_context(|| format!("`{}` wrote output that is not valid UTF-8", describe(command)))
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ impl Venv<'_> {
             return Ok(python);
         }
         let name = self.name;
-        println!("  installing {name} into {} (some minutes, once)", folder.display());
+        println!("  installing {name} into {} (several minutes, first run only)", folder.display());
         let install = || {
             let pip = ["-m", "pip", "install", "--disable-pip-version-check", "--no-input"];
             run("make", Command::new("python3").args(["-m", "venv", "--clear"]).arg(folder))?;
