@@ -91,7 +91,7 @@ pub enum DpError {
         derived: String,
     },
     /// A privacy statement with mode `none` has no epsilon to recompute.
-    #[error("mode none gives no differential privacy: there is no epsilon to compute")]
+    #[error("privacy mode `none` gives no differential privacy: there is no epsilon to compute")]
     NoGuarantee,
 }
 

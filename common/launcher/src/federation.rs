@@ -141,7 +141,7 @@ impl Federation {
             }
             Participant::Member(i) => {
                 let member = self.cluster.as_ref().and_then(|cluster| cluster.members.get(i));
-                let member = member.context("no such process")?;
+                let member = member.context("no such aggregator process in the cluster")?;
                 member.start(&mut member.command(&["serve"]))?
             }
             Participant::Node(i) => {
@@ -160,7 +160,7 @@ impl Federation {
 
     /// Suspends a process with SIGSTOP, or resumes it with SIGCONT.
     pub fn freeze(&mut self, participant: Participant, is_frozen: bool) -> Result<()> {
-        let process = self.running.get_mut(&participant).context("no such process runs")?;
+        let process = self.running.get_mut(&participant).context("the participant's process is not running")?;
         process.signal(if is_frozen { Signal::SIGSTOP } else { Signal::SIGCONT })
     }
 
@@ -174,7 +174,7 @@ impl Federation {
         let Some(cluster) = &self.cluster else { return Ok(None) };
         // The command fails while no member is serving.
         let Ok(status) = self.aggregator.json(&["status"]) else { return Ok(None) };
-        let processes = status["processes"].as_array().context("status names no processes")?;
+        let processes = status["processes"].as_array().context("the output of `aggregator status` has no list of processes")?;
         let contains_job = |jobs: &Vec<Value>| jobs.iter().any(|id| id == job);
         let owner =
             processes.iter().find(|process| process["jobs"].as_array().is_some_and(contains_job));
@@ -186,7 +186,7 @@ impl Federation {
     /// Returns the participant for an agency's node.
     pub fn node(&self, agency: &str) -> Result<Participant> {
         let position = self.nodes.iter().position(|node| node.agency() == agency);
-        position.map(Participant::Node).with_context(|| format!("no node of {agency}"))
+        position.map(Participant::Node).with_context(|| format!("agency {agency} has no node"))
     }
 
     /// Fails if any process has exited unexpectedly.

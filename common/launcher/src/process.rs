@@ -99,7 +99,7 @@ impl Process {
         while !condition(self) {
             self.expect_running()?;
             if start.elapsed() >= timeout {
-                return Err(self.failure(&format!("does not {what} after {} s", timeout.as_secs())));
+                return Err(self.failure(&format!("did not {what} within {} s", timeout.as_secs())));
             }
             interrupt::sleep(POLL_INTERVALS[1])?;
         }

@@ -55,7 +55,7 @@ impl ProxyAddress {
         let invalid = |problem| ProxyError { from: source, problem };
         let text = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
         let text = Zeroizing::new(text);
-        let uri: Uri = text.parse().map_err(|_| invalid("it cannot be parsed"))?;
+        let uri: Uri = text.parse().map_err(|_| invalid("its URL cannot be parsed"))?;
         let uses_tls = match uri.scheme_str() {
             Some("http") => false,
             Some("https") => true,

@@ -87,7 +87,7 @@ fn error_with_proxy(
     error: &dyn std::error::Error,
 ) -> ureq::Error {
     let source = proxy.source;
-    let text = format!("{error} (through the proxy {proxy} of {source}; NO_PROXY exempts a host)");
+    let text = format!("{error} (through the proxy {proxy} set by {source}; NO_PROXY exempts a host)");
     io::Error::new(kind, text).into()
 }
 
@@ -102,7 +102,7 @@ fn ureq_proxy(address: &ProxyAddress) -> Result<Proxy, ProxyError> {
         let (user, password) = text.split_once(':').unwrap_or((text, ""));
         builder = builder.username(user).password(password);
     }
-    builder.build().map_err(|_| address.unusable("it cannot be parsed"))
+    builder.build().map_err(|_| address.unusable("its URL cannot be parsed"))
 }
 
 #[cfg(test)]

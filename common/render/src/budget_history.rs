@@ -34,7 +34,7 @@ pub fn budget_chart(
         }
         points
     };
-    let mut chart = Chart::new("Privacy spent by day", "day");
+    let mut chart = Chart::new("Privacy budget spent by day", "day");
     chart.reference_lines.push(Mark::new("limit", limit, 2));
     chart.line("spent", line(|budget| budget.spent));
     if daily_budgets.iter().any(|budget| budget.committed > budget.spent) {

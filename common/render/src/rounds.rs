@@ -35,7 +35,7 @@ pub fn spent_chart(by_round: &[f64], reserved: f64) -> Chart {
     let (stride, last) = (by_round.len().div_ceil(MAX_POINTS).max(1), by_round.len());
     let is_drawn = |round: usize| round.is_multiple_of(stride) || [1, last].contains(&round);
     let drawn = (1_u32..).zip(by_round).filter(|(round, _)| is_drawn(*round as usize));
-    let mut chart = chart("Privacy spent by round");
+    let mut chart = chart("Privacy budget spent by round");
     chart.line("spent", drawn.map(|(round, spent)| point_after_round(round, *spent)));
     Chart { reference_lines: vec![Mark::new("reserved", reserved, 3)], ..chart }
 }

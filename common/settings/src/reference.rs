@@ -169,7 +169,7 @@ impl<'a> Page<'a> {
             Some("string") => "text".to_owned(),
             Some("array") => format!("list: {}", inner("items").unwrap_or_default()),
             Some("object") => {
-                format!("by name: {}", inner("additionalProperties").unwrap_or_default())
+                format!("map from name to {}", inner("additionalProperties").unwrap_or_default())
             }
             _ => "text".to_owned(),
         }

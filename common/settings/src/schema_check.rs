@@ -132,7 +132,7 @@ impl<'a> SchemaChecker<'a> {
         let field = child_path(path, tag);
         let Some(tag_value) = table.get_mut(tag) else {
             let problem =
-                format!("missing field `{tag}`, one of {}", format_names(&allowed_values));
+                format!("missing field `{tag}`, expected one of {}", format_names(&allowed_values));
             self.report_unrepaired(field, problem);
             return;
         };
@@ -212,7 +212,7 @@ impl<'a> SchemaChecker<'a> {
             if let Some(canonical) = alias(&key).filter(|canonical| names.contains(canonical)) {
                 if table.contains_key(canonical) {
                     let problem =
-                        format!("is an alias of `{canonical}`, which is also set: leave one out");
+                        format!("is an alias of `{canonical}`, which is also set: remove one of the two settings");
                     self.report(field, problem);
                 } else {
                     table.insert(canonical.to_owned(), value);
@@ -260,7 +260,7 @@ fn unknown_name_message(
 }
 
 /// The text that introduces the valid names in an error message.
-const ALTERNATIVES: &str = ", there are ";
+const ALTERNATIVES: &str = ", the valid names are ";
 
 /// Returns the valid name closest to the unknown one, for an error message that lists valid names without a suggestion.
 pub fn nearest_alternative(problem: &str) -> Option<&str> {
@@ -285,7 +285,7 @@ fn expectation(wanted: &str) -> String {
         "integer" => "a whole number",
         "number" => "a number",
         "boolean" => "true or false",
-        _ => "a text in quotes",
+        _ => "a quoted string",
     };
     format!("where {wanted} is expected")
 }

@@ -32,7 +32,7 @@ pub fn visit(programs: &Path, data: &Path, root: &Path) -> Result<()> {
 impl Showcase {
     fn run_until_interrupted(mut self) -> Result<()> {
         println!(
-            "\n  The federation is running. Each of these links signs in once, within an hour:\n"
+            "\n  The federation is running. Each sign-in link works once and expires in an hour:\n"
         );
         let people = [
             ("researcher", "researcher/ada"),

@@ -33,7 +33,7 @@ fn find_variable<'a>(
 fn find_number(context: &Context, name: &str) -> Result<(usize, f64), AnalysisError> {
     match find_variable(context, name)? {
         (position, VariableKind::Number { max, .. }) => Ok((position, *max)),
-        _ => Err(AnalysisError(format!("{name:?} is categorical; choose a column of numbers"))),
+        _ => Err(AnalysisError(format!("{name:?} is categorical; choose a numeric column"))),
     }
 }
 

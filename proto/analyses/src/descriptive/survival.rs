@@ -70,7 +70,7 @@ impl Survival {
         };
         if !(1..=limit).contains(&count) {
             return Err(AnalysisError(format!(
-                "there would be {count} intervals of time; choose 1 to {limit}"
+                "there would be {count} time intervals; choose 1 to {limit}"
             )));
         }
         let mut ends = vec![0.0];
@@ -96,7 +96,7 @@ impl Survival {
 
     fn prepare(&self, context: &Context) -> Result<(SurvivalCells<'_>, Encoding), AnalysisError> {
         if !self.event_value.is_finite() {
-            return Err(AnalysisError("the value that means an event must be finite".to_owned()));
+            return Err(AnalysisError("the event indicator value must be finite".to_owned()));
         }
         let cells = SurvivalCells {
             time_position: find_number(context, &self.time)?.0,

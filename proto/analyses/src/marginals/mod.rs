@@ -99,7 +99,7 @@ impl Marginals {
         }
         let names: BTreeSet<&String> = self.columns.iter().map(|column| &column.name).collect();
         if names.len() != count || context.variables.len() != count {
-            return Err("name each column of a synthetic table once".to_owned());
+            return Err("each column of a synthetic table must be listed exactly once".to_owned());
         }
         if let Some(target) = self.target.as_ref().filter(|target| !names.contains(target)) {
             return Err(format!("the target {target:?} must be one of the measured columns"));
