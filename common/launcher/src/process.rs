@@ -85,7 +85,7 @@ impl Process {
         }
     }
 
-    /// Waits until `condition` holds. In the error, `what` completes the sentence "it does not ...".
+    /// Waits until `condition` holds. In the error, `what` completes the sentence "it did not ...".
     ///
     /// # Errors
     /// If the timeout expires or the process exits first.
