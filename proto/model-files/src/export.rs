@@ -29,7 +29,7 @@ pub enum ExportError {
         source: std::io::Error,
     },
     /// Not a safetensors file.
-    #[error("model file: not safetensors: {0}")]
+    #[error("model file: not in safetensors format: {0}")]
     Format(#[from] SafeTensorError),
     /// A tensor is missing, unexpected, or of another type or shape.
     #[error("model file: tensor {name}: {problem}")]
@@ -40,7 +40,7 @@ pub enum ExportError {
         problem: String,
     },
     /// The parameter vector's length differs from the layout's.
-    #[error("model file: {found} parameters given, the layout has {expected}")]
+    #[error("model file: {found} parameters were given, but the layout has {expected}")]
     Length {
         /// Number of parameters in the layout.
         expected: usize,

@@ -180,7 +180,7 @@ impl PrivacySpec {
         ] {
             let problem = if value.is_nan() {
                 format!(
-                    "is missing or not a number: mode {:?} needs it, {bounds}",
+                    "is missing or not a number: mode {:?} needs a value {bounds}",
                     self.mode.name()
                 )
             } else {
@@ -203,7 +203,7 @@ impl PrivacySpec {
             (PrivacyMode::None, None, None) => Ok(()),
             (PrivacyMode::None, ..) => Err(SpecError::new(
                 "privacy.mode",
-                "mode \"none\" has no noise: name another mode, or remove epsilon and noise_multiplier",
+                "mode \"none\" has no noise: choose another mode, or remove epsilon and noise_multiplier",
             )),
             (_, Some(e), None) if positive(e) => self.validate_statistics(),
             (_, None, Some(z)) if positive(z) => self.validate_statistics(),

@@ -95,9 +95,9 @@ pub(crate) fn check_sha256(field: &str, text: &str) -> Result<(), SpecError> {
 
 impl TextSpec {
     pub(super) fn validate(&self, data: &DataSpec) -> Result<(), SpecError> {
-        let problem = "text and columns cannot be combined in one job: leave features out";
+        let problem = "text and tabular features cannot be combined in one job: remove data.features";
         require(data.features.is_empty(), "data.features", problem)?;
-        require(self.column != data.label.column, "data.text.column", "is the label")?;
+        require(self.column != data.label.column, "data.text.column", "must differ from the label column")?;
         let problem =
             format!("{}: must be between {MIN_CONTEXT} and {MAX_CONTEXT} tokens", self.context);
         require((MIN_CONTEXT..=MAX_CONTEXT).contains(&self.context), "data.text.context", problem)?;
@@ -107,7 +107,7 @@ impl TextSpec {
         if let Some(pair) = &self.pair {
             let is_binary = matches!(data.label.values, LabelValues::Binary { .. });
             let problem =
-                "needs a label of two values, which says whether the texts belong together";
+                "needs a binary label that indicates whether the two texts belong together";
             require(is_binary, "data.text.pair", problem)?;
             let is_distinct_column = ![&self.column, &data.label.column].contains(&pair);
             require(
@@ -167,6 +167,6 @@ impl TokenizerSpec {
         let (count, limit) = (characters.chars().count(), MAX_VOCABULARY as usize);
         let problem = "characters must be distinct, and fewer than a million";
         require(distinct.len() == count && count < limit, field, problem)?;
-        require(distinct.contains(&'\n'), field, "a line feed must be among them: it ends a text")
+        require(distinct.contains(&'\n'), field, "must include a line feed, which marks the end of a text")
     }
 }

@@ -96,7 +96,7 @@ impl Version {
     /// The message shown while a job waits for an upgrade of software that predates [`Self::WITH_HEADROOM`], if a job
     /// [needs](Self::needs_headroom) that version. Such software would clamp the counts, which corrupts the model or
     /// its fairness verdict.
-    pub const LACKS_HEADROOM: &'static str = "the installed version has no room for the counts of tables this large, and clamping them would corrupt the \
+    pub const LACKS_HEADROOM: &'static str = "the installed version cannot represent the counts of tables this large, and clamping them would corrupt the \
      model or its fairness verdict";
 
     /// `None` for a version that this software does not know.
@@ -154,7 +154,7 @@ impl Version {
             "the installed version cannot read a label without `negative`; set data.label.negative to continue \
              without an update"
         } else {
-            "the installed version would protect less than this job promises"
+            "the installed version would give a weaker privacy guarantee than this job states"
         }
     }
 
@@ -345,7 +345,7 @@ mod tests {
     fn one_versus_rest_label_needs_version_3() {
         let spec = JobSpec::from_toml(JOB).unwrap();
         assert_eq!(Version::minimum_for(&spec), Version(1));
-        assert!(Version::outdated_message(&spec).contains("protect less"));
+        assert!(Version::outdated_message(&spec).contains("weaker privacy guarantee"));
         let one_versus_rest = JobSpec::from_toml(&JOB.replace(", negative = \"0\"", "")).unwrap();
         assert_eq!(Version::minimum_for(&one_versus_rest), Version(3));
         assert!(Version::outdated_message(&one_versus_rest).contains("negative"));

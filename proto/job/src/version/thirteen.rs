@@ -37,7 +37,7 @@ pub(super) static ALL: &[Feature] = &[
         is_used_by: |spec| spec.data.bounds_from == BoundsFrom::Table,
         field: "data.bounds_from",
         name: "bounds that were read from a table",
-        outdated_message: "the installed version cannot warn of bounds that were read from a table; put in public bounds and values, \
+        outdated_message: "the installed version cannot warn of bounds that were read from a table; enter public bounds and values, \
          and delete data.bounds_from, to continue without an update",
     },
     Feature {
@@ -49,7 +49,7 @@ pub(super) static ALL: &[Feature] = &[
     Feature {
         is_used_by: |spec| spec.data.text.as_ref().is_some_and(TextSpec::has_own_separator),
         field: "data.text.end",
-        name: "a chosen token between whole texts",
+        name: "a custom end-of-text token",
         outdated_message: "the installed version would end texts with a different token than the base model expects; delete \
          data.text.end to continue without an update",
     },

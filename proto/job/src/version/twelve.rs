@@ -27,8 +27,8 @@ pub(super) static ALL: [Feature; 13] = [
     Feature {
         is_used_by: |spec| spec.data.label.is_number(),
         field: "data.label",
-        name: "labels that are numbers or counts",
-        outdated_message: "the installed version cannot learn labels that are numbers or counts",
+        name: "numeric or count labels",
+        outdated_message: "the installed version cannot train on numeric or count labels",
     },
     Feature {
         is_used_by: |spec| !spec.data.label.class_weights.is_empty(),
@@ -61,13 +61,13 @@ pub(super) static ALL: [Feature; 13] = [
     Feature {
         is_used_by: |spec| spec.data.input_width() > MAX_INPUTS_BEFORE_12,
         field: "data.features",
-        name: "this many inputs",
+        name: "more than 100,000 inputs per record",
         outdated_message: "the installed version supports at most 100,000 inputs per record",
     },
     Feature {
         is_used_by: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if !model.kind.is_bert()),
         field: "model.kind",
-        name: "encoders of this kind",
+        name: "encoders other than BERT",
         outdated_message: "the installed version supports only BERT encoders",
     },
     Feature {
@@ -92,7 +92,7 @@ pub(super) static ALL: [Feature; 13] = [
         is_used_by: |spec| spec.data.text.as_ref().is_some_and(TextSpec::has_answers),
         field: "data.text.prompt",
         name: "prompts",
-        outdated_message: "the installed version cannot learn answers to prompts",
+        outdated_message: "the installed version cannot train on prompt-answer pairs",
     },
 ];
 
@@ -141,8 +141,8 @@ mod tests {
         let positive = "positive = \"1\", negative = \"0\"";
         assert!(JOB.contains(positive));
         for (label, message) in [
-            ("min = 0, max = 9", "does not support labels that are numbers or counts"),
-            ("counts = true, max = 9", "does not support labels that are numbers or counts"),
+            ("min = 0, max = 9", "does not support numeric or count labels"),
+            ("counts = true, max = 9", "does not support numeric or count labels"),
             ("positive = \"1\", class_weights = { 1 = 3 }", "does not support class weights"),
         ] {
             let job = crate::plan::tests::job(&JOB.replace(positive, label));

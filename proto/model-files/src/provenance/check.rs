@@ -152,7 +152,7 @@ impl ReleaseChecker<'_> {
             }
         }
         for name in files.keys().filter(|name| *name != SIGNATURE) {
-            self.require(signed.contains_key(name), name, "added: it was not signed");
+            self.require(signed.contains_key(name), name, "added after the release was signed");
         }
     }
 
@@ -187,7 +187,7 @@ impl ReleaseChecker<'_> {
         let Some(content) = self.files.get(MODEL) else { return self.report(MODEL, "missing") };
         let metadata = match metadata(content) {
             Ok(metadata) => metadata,
-            Err(error) => return self.report(MODEL, format!("not safetensors: {error}")),
+            Err(error) => return self.report(MODEL, format!("not in safetensors format: {error}")),
         };
         let predecessor = lineage.earlier.first().map(|predecessor| &predecessor.job_hash);
         let matches = metadata.get(KEY_JOB) == Some(&lineage.job_hash);
@@ -207,7 +207,7 @@ impl ReleaseChecker<'_> {
         let matches = card.clone().with_lineage(lineage).origin == card.origin;
         self.require(matches, card::JSON, format!("has different terms of use than {LINEAGE}"));
         let may_release = card.fairness.as_ref().is_none_or(Fairness::may_release);
-        let problem = "the model did not pass its job's gate, and the card records no waiver";
+        let problem = "the model did not pass its job's fairness gate, and the card records no waiver";
         self.require(may_release, card::JSON, problem);
         let matches = card.silos.named.is_empty() == lineage.hides_agencies;
         let problem = format!("disagrees with {LINEAGE} on whether agencies are named");

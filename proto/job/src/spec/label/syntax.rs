@@ -65,17 +65,16 @@ impl LabelFields {
                 (Some(min), Some(max), false) => Ok(LabelValues::Number { min, max }),
                 (None | Some(0.0), Some(max), true) => Ok(LabelValues::Count { max }),
                 (_, _, true) => Err(format!(
-                    "data.label: counts begin at 0 and need a maximum per record: {}",
+                    "data.label: a count label starts at 0 and needs a maximum per record: {}",
                     example("counts = true, max = 40")
                 )),
                 _ => Err(format!(
-                    "data.label: a number needs both of its public bounds: {}",
+                    "data.label: a numeric label needs both of its public bounds: {}",
                     example("min = 0, max = 250")
                 )),
             },
             (None, None, None, false) => Err(format!(
-                "data.label: what is in {column:?}? Two values: {}. One of several classes: {}. A number: {}. How \
-                 often something happened: {}. Bounds are public: choose them from domain knowledge, not from the \
+                "data.label: specify the label type of column {column:?}. Binary: {}. Multiclass: {}. Numeric: {}. Count: {}. Bounds are public: choose them from domain knowledge, not from the \
                  data",
                 example("positive = \"yes\""),
                 example("classes = [\"a\", \"b\", \"c\"]"),

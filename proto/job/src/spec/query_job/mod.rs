@@ -165,7 +165,7 @@ impl JobSpec {
             errors.require(
                 is_absent,
                 section,
-                "is for jobs that train a model, and this one is a query",
+                "applies only to training jobs, but this job is a query",
             );
         }
         let checked =
