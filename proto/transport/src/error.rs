@@ -30,13 +30,13 @@ pub enum Step {
 #[allow(missing_docs)] // The field names are self-explanatory.
 pub enum TransportError {
     /// The address cannot be used.
-    #[error("{endpoint:?} is not an address of an aggregator: {problem}; write https://host:port")]
+    #[error("{endpoint:?} is not a valid aggregator address: {problem}; write https://host:port")]
     Endpoint { endpoint: String, problem: &'static str },
     /// The local credentials are unusable.
     #[error("client credentials: {0}")]
     Credentials(#[from] CredentialsError),
     /// The TCP connection was refused.
-    #[error("{endpoint}: connection refused; is the aggregator running, is the port right?")]
+    #[error("{endpoint}: connection refused; is the aggregator running, and is the port correct?")]
     ConnectionRefused { endpoint: String },
     /// The host is unreachable.
     #[error("{endpoint}: cannot be reached ({problem}); check the name, the network and the proxy")]
@@ -48,7 +48,7 @@ pub enum TransportError {
     )]
     Proxy { endpoint: String, proxy: String, problem: String },
     /// None of the aggregator's addresses answers. `each` lists the distinct error messages of the attempts.
-    #[error("no address of the aggregator answers. {}", each.join(". "))]
+    #[error("the aggregator cannot be reached at any of its addresses. {}", each.join(". "))]
     NoAddress { each: Vec<String> },
     /// A step took too long.
     #[error("{endpoint}: {} did not finish within {limit:?}; check firewall and network", step.name())]
@@ -58,7 +58,7 @@ pub enum TransportError {
     NameMismatch { endpoint: String, problem: String },
     /// The server's certificate was not issued by the federation's certificate authority (CA).
     #[error(
-        "{endpoint}: the server's certificate does not come from the federation's authority; an attacker may be \
+        "{endpoint}: the server's certificate was not issued by the federation's certificate authority; an attacker may be \
          intercepting the connection, or the aggregator has a new authority"
     )]
     ForeignServer { endpoint: String },
@@ -81,22 +81,22 @@ pub enum TransportError {
     )]
     ServerCertificateNotYetValid { endpoint: String, not_before: Option<SystemTime> },
     /// The server's certificate belongs to the federation, but not to the aggregator.
-    #[error("{endpoint}: not the aggregator: {source}")]
+    #[error("{endpoint}: the server is not the aggregator: {source}")]
     NotTheAggregator { endpoint: String, source: IdentityError },
     /// The server rejected the client's certificate as expired.
     #[error(
-        "{endpoint}: the aggregator refused our certificate as expired (it ends at {}); renew it, \
+        "{endpoint}: the aggregator refused the client certificate as expired (valid until {}); renew it, \
          and check the clock of both machines", format_time(*not_after)
     )]
     OwnCertificateExpired { endpoint: String, not_after: Option<SystemTime> },
     /// The server does not trust the CA that issued the client's certificate.
     #[error(
-        "{endpoint}: the aggregator does not accept the authority that issued our certificate; enrol with this \
+        "{endpoint}: the aggregator does not accept the authority that issued the client certificate; enrol with this \
          aggregator"
     )]
     OwnCertificateForeign { endpoint: String },
     /// The client's certificate does not identify a member.
-    #[error("{endpoint}: our certificate names no agency of this federation; enrol again")]
+    #[error("{endpoint}: the client certificate names no agency of this federation; enrol again")]
     OwnCertificateNotAnAgency { endpoint: String },
     /// The member or its certificate is revoked.
     #[error(
@@ -106,7 +106,7 @@ pub enum TransportError {
     Revoked { endpoint: String },
     /// The peer closed the connection.
     #[error(
-        "{endpoint}: the other side closed the connection; it may be at its connection limit or shutting down"
+        "{endpoint}: the server closed the connection; it may be at its connection limit or shutting down"
     )]
     Closed { endpoint: String },
     /// The port serves web pages or another protocol.
@@ -275,7 +275,7 @@ impl TransportError {
             AlertDescription::NoApplicationProtocol => Self::WebPages { endpoint },
             AlertDescription::ProtocolVersion => Self::Handshake {
                 endpoint,
-                problem: "the other side does not speak TLS 1.3".into(),
+                problem: "the server does not support TLS 1.3".into(),
             },
             other => Self::Handshake { endpoint, problem: format!("alert {other:?}") },
         }

@@ -35,7 +35,7 @@ pub enum RenewError {
     #[error("the aggregator did not answer within {REQUEST_TIMEOUT:?}")]
     TimedOut,
     /// The aggregator refused the request.
-    #[error("the aggregator refused: {reason}")]
+    #[error("the aggregator refused to renew the certificate: {reason}")]
     Refused {
         /// The aggregator's message.
         reason: String,

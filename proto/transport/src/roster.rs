@@ -35,8 +35,7 @@ pub struct RosterFingerprint {
 /// Text that is not the fingerprint of a roster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a roster fingerprint is the number of agencies, a colon and 16 groups of four hex digits, as in 5:9a7a-1f33-...; \
-     give all of it"
+    "a roster fingerprint is the number of agencies, a colon and 16 groups of four hex digits, as in 5:9a7a-1f33-...; enter the complete fingerprint"
 )]
 pub struct InvalidRosterFingerprint;
 
@@ -56,7 +55,7 @@ pub enum RosterError {
     )]
     Unsupported,
     /// The aggregator refused, with this message.
-    #[error("the aggregator refused: {0}")]
+    #[error("the aggregator refused to list the roster: {0}")]
     Refused(Text),
     /// The reply is malformed.
     #[error(transparent)]

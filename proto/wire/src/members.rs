@@ -34,7 +34,7 @@ pub enum MemberError {
     #[error(transparent)]
     Name(#[from] NameError),
     /// A role that does not exist.
-    #[error("a role is one of operator, researcher, auditor")]
+    #[error("a role must be one of operator, researcher, auditor")]
     Role,
 }
 
@@ -68,7 +68,7 @@ impl Member {
         if !(1..=MAX).contains(&found) {
             return Err(WireError::Length { field, found, min: 1, max: MAX });
         }
-        let problem = "names neither an agency nor a role and a person";
+        let problem = "must be an agency name or have the form role/name";
         text.parse().map_err(|_| WireError::Invalid { field, problem })
     }
 }

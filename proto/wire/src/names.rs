@@ -8,7 +8,7 @@ use crate::limits::MAX_NAME_CHARS;
 
 /// The error for an invalid name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("a name has 1 to {MAX_NAME_CHARS} characters of a-z, 0-9 and -")]
+#[error("a name must have 1 to {MAX_NAME_CHARS} characters of a-z, 0-9 and -")]
 pub struct NameError;
 
 /// Name of an agency, as in its certificate and in the rosters of jobs.
@@ -45,7 +45,7 @@ macro_rules! name {
                 let found = name.len();
                 Self::new(name).map_err(|_| match found {
                     1..=MAX_NAME_CHARS => {
-                        WireError::Invalid { field, problem: "may have a-z, 0-9 and - only" }
+                        WireError::Invalid { field, problem: "may contain only a-z, 0-9 and -" }
                     }
                     _ => WireError::Length { field, found, min: 1, max: MAX_NAME_CHARS },
                 })

@@ -190,7 +190,7 @@ pub fn annotate_statement(
         |e: tributary_dp::DpError| SimulationError::evidence("privacy statement", e);
     statement.verify().map_err(statement_error)?;
     if statement.job().map_err(statement_error)?.main.release != *subject.release() {
-        let text = "it is about a training release other than the one audited; specify the statement's job, and give its \
+        let text = "it describes a training release other than the one audited; specify the statement's job, and give its \
          agencies' record counts with --declared";
         return Err(SimulationError::evidence("privacy statement", text));
     }

@@ -72,11 +72,11 @@ pub fn build_dataset(spec: &DataSpec, records: &[Record]) -> Result<Dataset, Sim
     let label = &spec.label;
     if label.duration.is_some() {
         let text =
-            "the audit generates records with a class; it does not support times to an event yet";
+            "the audit generates records with a class label; it does not support time-to-event labels yet";
         return Err(SimulationError::Settings(text.into()));
     }
     if label.exposure.is_some() {
-        let text = "the audit generates records with one label; it does not support exposures yet: leave data.label.exposure out";
+        let text = "the audit generates records with one label; it does not support exposures yet: remove data.label.exposure";
         return Err(SimulationError::Settings(text.into()));
     }
     let columns: Vec<_> = spec.features.iter().flat_map(FeatureSpec::columns).collect();
@@ -96,7 +96,7 @@ pub fn build_dataset(spec: &DataSpec, records: &[Record]) -> Result<Dataset, Sim
         LabelValues::Number { min, max } => [max.to_string(), min.to_string()],
         LabelValues::Count { max } => [max.to_string(), "0".to_owned()],
         LabelValues::NextToken => {
-            let text = "the audit generates tabular records with a class; it does not support unlabelled data yet";
+            let text = "the audit generates tabular records with a class label; it does not support unlabelled data yet";
             return Err(SimulationError::Settings(text.into()));
         }
     };

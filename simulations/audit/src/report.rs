@@ -200,7 +200,7 @@ impl fmt::Display for Report {
         } else {
             write!(
                 f,
-                "FAIL: {} of {} checks: {}",
+                "FAIL: {} of {} checks failed: {}",
                 failed.len(),
                 self.checks.len(),
                 failed.join(", ")

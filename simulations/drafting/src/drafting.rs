@@ -203,7 +203,7 @@ impl Drafting<'_> {
             let reasons: String =
                 left_out.iter().map(|(name, reason)| format!("\n  {name:?} {reason}")).collect();
             return Err(self.table_error(&format!(
-                "nothing to learn from (--keep COLUMN uses a column anyway):{reasons}"
+                "no usable feature columns (use --keep COLUMN to include an excluded column):{reasons}"
             )));
         }
         self.plan.decisions.extend(categories::finish(&mut features, context.threshold));

@@ -65,7 +65,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         [&job, &scenario].into_iter().find(|path| path.exists() && !options.replace)
     {
         let text =
-            format!("{} already exists: name another --out, or pass --replace", existing.display());
+            format!("{} already exists: choose a different --out directory, or pass --replace", existing.display());
         return Err(SimulationError::Settings(text));
     }
     options

@@ -33,7 +33,7 @@ pub enum CertificateFault {
     #[error("not an X.509 certificate")]
     Der,
     /// The text of a fingerprint is not 64 hexadecimal digits.
-    #[error("a fingerprint is 64 hexadecimal digits")]
+    #[error("a fingerprint must have 64 hexadecimal digits")]
     Fingerprint,
 }
 

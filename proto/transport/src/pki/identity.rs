@@ -22,13 +22,13 @@ pub struct TrustDomain(String);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// The text is not a valid trust domain.
-    #[error("a trust domain has 1 to 255 characters of a-z, 0-9, '.', '-' and '_'")]
+    #[error("a trust domain must have 1 to 255 characters of a-z, 0-9, '.', '-' and '_'")]
     TrustDomain,
     /// The certificate cannot be read.
     #[error("the certificate cannot be read")]
     Unreadable,
     /// The certificate's subject alternative names do not include exactly one URI.
-    #[error("the certificate has {found} URI names, it must have exactly one")]
+    #[error("the certificate has {found} URI names, but must have exactly one")]
     UriCount {
         /// The number of URIs in the certificate.
         found: usize,
@@ -48,7 +48,7 @@ pub enum IdentityError {
         expected: String,
     },
     /// The text is not a valid `URI:` or `DNS:` name.
-    #[error("{0:?} is not a name of a certificate: write URI:spiffe://... or DNS:host.example")]
+    #[error("{0:?} is not a valid subject alternative name: write URI:spiffe://... or DNS:host.example")]
     NameText(String),
     /// The URI does not identify the aggregator of this federation.
     #[error("the certificate is for {uri}, which is not the aggregator of {trust_domain}")]

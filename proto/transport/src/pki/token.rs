@@ -38,7 +38,7 @@ pub struct EnrolmentToken {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// The prefix is wrong.
-    #[error("an enrolment token starts with {PREFIX}")]
+    #[error("an enrolment token must start with {PREFIX}")]
     Prefix,
     /// The token is truncated or mistyped.
     #[error("the enrolment token is damaged; copy it again in full")]

@@ -102,7 +102,7 @@ impl Acceptor {
             // One address must not occupy every handshake slot with idle connections.
             let limit = self.options.max_handshakes_per_address;
             let Some(address) = self.slots_by_address.try_acquire(&remote.ip(), limit) else {
-                self.log_refusal(remote, &format!("{limit} handshakes from this address already"));
+                self.log_refusal(remote, &format!("too many concurrent handshakes from this address (limit: {limit})"));
                 continue;
             };
             let acceptor = self.clone();
@@ -179,7 +179,7 @@ impl Acceptor {
                 let limit = self.options.max_connections_per_member;
                 let slot = self.slots_by_member.try_acquire(member, limit);
                 let slot =
-                    slot.ok_or_else(|| format!("{member} has {limit} connections already"))?;
+                    slot.ok_or_else(|| format!("{member} has reached its connection limit of {limit}"))?;
                 (&self.member_permits, Some(slot))
             }
         };

@@ -76,7 +76,7 @@ impl NodeFrames {
             Some(Err(status)) if status.code() == Code::Cancelled => Ok(false),
             Some(Err(status)) => Err(status),
             None if self.length.is_none() && self.part.is_empty() => Ok(false),
-            None => Err(Status::internal("the call ended within a message")),
+            None => Err(Status::internal("the gRPC stream ended in the middle of a message")),
         }
     }
 }
@@ -97,6 +97,6 @@ fn parse_length_prefix(prefix: &[u8]) -> Result<usize, Status> {
 /// Returns the error for an oversized message, in either direction.
 pub(super) fn too_long(length: usize) -> Status {
     Status::out_of_range(format!(
-        "a message of {length} bytes; the limit is {MAX_MESSAGE_BYTES} bytes"
+        "the message has {length} bytes, but the limit is {MAX_MESSAGE_BYTES} bytes"
     ))
 }

@@ -71,7 +71,7 @@ async fn handle_session(
     request: http::Request<Body>,
 ) -> Result<http::Response<Body>, Status> {
     if request.uri().path() != PATH {
-        return Err(Status::unimplemented("no such call"));
+        return Err(Status::unimplemented("unknown gRPC method"));
     }
     let requested_millis =
         request.headers().get(PULSE_HEADER).and_then(|v| v.to_str().ok()?.parse::<u64>().ok());

@@ -179,7 +179,7 @@ impl TryFrom<v1::RevokeRequest> for Revoke {
             }
             (true, false) => Ok(Self::Certificate(parse_serial("revoke.serial", &m.serial)?)),
             _ => {
-                let problem = "and revoke.serial: exactly one of them is needed";
+                let problem = "or revoke.serial must be set, but not both";
                 Err(WireError::Invalid { field: "revoke.member", problem })
             }
         }

@@ -81,7 +81,7 @@ impl TryFrom<v1::LineageRequest> for LineageSubject {
                 }
             },
             _ => {
-                let problem = "or job_hash or dataset: exactly one of them is needed";
+                let problem = "or job_hash or dataset must be set (exactly one of them)";
                 Err(WireError::Invalid { field: "lineage.job", problem })
             }
         }

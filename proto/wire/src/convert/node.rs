@@ -164,7 +164,7 @@ fn parse_hello(m: v1::Hello) -> Result<Hello, WireError> {
         datasets.into_iter().map(parse_dataset).collect::<Result<_, _>>()?;
     let names: BTreeSet<_> = datasets.iter().map(|d| &d.name).collect();
     if names.len() != datasets.len() {
-        let problem = "has a name twice";
+        let problem = "contains a duplicate dataset name";
         return Err(WireError::Invalid { field: "hello.datasets", problem });
     }
     let (field, found) = ("hello.waiting_jobs", m.waiting_jobs.len());
@@ -205,7 +205,7 @@ fn parse_other_jobs(
     let others: Vec<Resume> = others.into_iter().map(parse_resume).collect::<Result<_, _>>()?;
     let mut seen_jobs = BTreeSet::new();
     if !primary_job.into_iter().chain(&others).all(|job| seen_jobs.insert(job.job)) {
-        return Err(WireError::Invalid { field, problem: "has a job twice" });
+        return Err(WireError::Invalid { field, problem: "contains a duplicate job" });
     }
     Ok(others)
 }

@@ -49,7 +49,7 @@ impl From<Roster> for v1::RosterReply {
 
 fn name(field: &'static str, text: String) -> Result<AgencyName, WireError> {
     AgencyName::new(text)
-        .map_err(|_| WireError::Invalid { field, problem: "is not an agency's name" })
+        .map_err(|_| WireError::Invalid { field, problem: "is not a valid agency name" })
 }
 
 #[cfg(test)]

@@ -176,7 +176,7 @@ fn parse_state_chunk(m: v1::StateChunk) -> Result<StateChunk, WireError> {
         return Err(WireError::Invalid { field: "state_chunk.count", problem: "is out of bounds" });
     }
     if m.index >= m.count {
-        let problem = "is not below the count";
+        let problem = "must be less than state_chunk.count";
         return Err(WireError::Invalid { field: "state_chunk.index", problem });
     }
     let certificate = optional("state_chunk.certificate", m.certificate, MAX_CERTIFICATE_BYTES)?;

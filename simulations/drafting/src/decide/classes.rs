@@ -70,8 +70,7 @@ pub(crate) fn target(
         _ if names.len() > max => return Err(too_many()),
         _ if request.is_event => {
             return Err(format!(
-                "column {name:?} has {}, but with --duration the target must have two values. Name the event with --event, and \
-                 all other values mean censored",
+                "column {name:?} has {}, but with --duration the target must have two values. Specify the event value with --event; all other values are treated as censored",
                 quote_values(values.iter().copied())
             ));
         }

@@ -183,7 +183,7 @@ fn numeric_target(
     if column.numbers.count == 0 {
         let words = words::quote_values(column.words().take(1));
         return Err(format!(
-            "column {name:?} has {words}, which is not a number, and no numbers at all"
+            "column {name:?} contains no numbers: it has {words}, which is not a number"
         ));
     }
     if column.texts == 0 && column.values().count() == 1 && !request.keeps_classes {

@@ -38,7 +38,7 @@ pub enum CaError {
     #[error("{0:?} is neither a DNS name nor an IP address")]
     ServerName(String),
     /// The validity period is zero, or ends after the year 9999.
-    #[error("the requested validity is out of bounds")]
+    #[error("the requested validity period is out of range")]
     Validity,
     /// The cryptographic library failed.
     #[error("certificate generation failed: {0}")]

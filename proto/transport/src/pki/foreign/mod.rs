@@ -34,10 +34,10 @@ pub struct ForeignAuthority {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ForeignFault {
     /// The CA file contains no readable certificate.
-    #[error("the authority: {0}")]
+    #[error("invalid CA certificate: {0}")]
     Authority(#[from] CertificateFault),
     /// TLS cannot use the CA certificate, or cannot combine it with the revocation lists.
-    #[error("the authority and its revocation list cannot be used: {0}")]
+    #[error("the CA certificate and its revocation list cannot be used: {0}")]
     Unusable(String),
     /// The file contains no readable revocation list.
     #[error("the revocation list cannot be read; it must be PEM (BEGIN X509 CRL)")]
