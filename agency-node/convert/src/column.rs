@@ -121,7 +121,7 @@ impl Column {
         let Self { name, labelled, unlabelled, invalid_dates, .. } = self;
         let partly_labelled = (*unlabelled > 0).then(|| {
             format!(
-                "column {name:?} has a value label in {labelled} cells and none in {unlabelled}, which keep their \
+                "column {name:?} has a value label in {labelled} cells and none in {unlabelled} cells, which keep their \
                  codes. If the column is continuous, keep its numeric values: convert with --codes {name}"
             )
         });
@@ -129,7 +129,7 @@ impl Column {
             format!("column {name:?} has {invalid_dates} dates outside the years 1 to 9999, which are now missing")
         });
         let format = self.unknown_format.as_ref().map(|format| {
-            format!("column {name:?} keeps its codes: no catalog defines its format {format}. Give a catalog with \
+            format!("column {name:?} keeps its codes: no catalog defines its format {format}. Specify a SAS format catalog with \
                 --catalog")
         });
         [partly_labelled, dates, format].into_iter().flatten().collect()

@@ -34,7 +34,7 @@ impl Input {
         let format = StatisticalFormat::from_signature(&file.start).ok_or_else(|| {
             let problem = match tributary_data::source::signature::foreign_format(&file.start) {
                 Some(other) if other.contains("SAS") || other.contains("SPSS") => format!("it is {other}"),
-                _ => "it is not a file of SAS, Stata or SPSS. CSV, Excel, JSON lines and Parquet need no conversion".into(),
+                _ => "not a SAS, Stata or SPSS file. CSV, Excel, JSON lines and Parquet need no conversion".into(),
             };
             ConvertError::for_path(path, problem)
         })?;
@@ -69,7 +69,7 @@ fn find_catalog(
             Err(ConvertError::for_path(named, "only SAS files have a catalog"))
         }
         Some(named) if !named.is_file() => {
-            Err(ConvertError::for_path(named, "there is no such catalog"))
+            Err(ConvertError::for_path(named, "the catalog file does not exist"))
         }
         Some(named) => Ok(Some(named.clone())),
         None if !is_sas || options.no_labels => Ok(None),

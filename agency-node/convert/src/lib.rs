@@ -122,7 +122,7 @@ fn temporary_beside(out: &Path) -> Result<NamedTempFile, ConvertError> {
     created.map_err(|error| {
         ConvertError::for_path(
             out,
-            format!("cannot be written ({}): name another --out", error.kind()),
+            format!("cannot be written ({}): choose another --out", error.kind()),
         )
     })
 }

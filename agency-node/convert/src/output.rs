@@ -38,13 +38,13 @@ enum Writer {
 /// Checks, before any work is done, that `out` may be written.
 pub(crate) fn check_target(out: &Path, options: &Options) -> Result<(), ConvertError> {
     let problem = if !has_extension(out, "parquet") && !has_extension(out, "csv") {
-        "the name of the output has to end in .parquet or .csv"
+        "the output file name must end in .parquet or .csv"
     } else if !out.exists() {
         return Ok(());
     } else if out.canonicalize().ok() == options.file.canonicalize().ok() {
         "the output would overwrite the input file: choose another --out"
     } else if !options.replace {
-        "the file exists already: choose another --out, or pass --replace"
+        "the file already exists: choose another --out, or pass --replace"
     } else {
         return Ok(());
     };

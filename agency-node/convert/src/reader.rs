@@ -77,7 +77,7 @@ impl Reader {
             StatisticalFormat::Stata => "read_dta",
             StatisticalFormat::Spss | StatisticalFormat::SpssCompressed => "read_sav",
             StatisticalFormat::SpssPortable if options.encoding.is_some() => {
-                let problem = "a portable file has its own character set: leave out --encoding";
+                let problem = "an SPSS portable file defines its own character set: remove --encoding";
                 return Err(ConvertError::for_path(&options.file, problem));
             }
             StatisticalFormat::SpssPortable => "read_por",
@@ -110,8 +110,7 @@ impl Reader {
             None => "install Python 3 and run `python3 -m pip install pyreadstat`".to_owned(),
         };
         Err(ConvertError(format!(
-            "reading files of SAS, Stata and SPSS needs the Python package pyreadstat: {install}, or name a Python that has \
-             it with --python"
+            "reading SAS, Stata and SPSS files needs the Python package pyreadstat: {install}, or use --python to select an interpreter that has the package"
         )))
     }
 
@@ -169,7 +168,7 @@ impl Reader {
         let mut stderr = String::new();
         // Even without the script's error output, the message names the file and the remedy.
         _ = self.errors.rewind().and_then(|()| self.errors.read_to_string(&mut stderr));
-        let stderr = printable(stderr.lines().last().unwrap_or("it ended without a message"));
+        let stderr = printable(stderr.lines().last().unwrap_or("exited without an error message"));
         let (path, format) = &self.path_and_format;
         let catalog = if self.has_catalog {
             ", or its SAS catalog file has one of these problems"
@@ -182,7 +181,7 @@ impl Reader {
                  windows-1252".to_owned()
             }
             _ => format!(
-                "the file begins like {format} but is truncated, corrupt or protected by a password{catalog} \
+                "the file appears to be {format} but is truncated, corrupt or protected by a password{catalog} \
                  (pyreadstat: {stderr}): copy or export it again"
             ),
         };

@@ -65,12 +65,12 @@ fn measure(path: &Path, millions: u64) -> Result<(), Box<dyn Error>> {
     println!(
         "  memory: {resident_mib} MiB resident, {peak_after_mib} MiB peak ({peak_before_mib} MiB before loading)"
     );
-    println!("  a sample of {}: {:.2} ms", sample.len(), sample_seconds * 1e3);
+    println!("  features of {} sampled records: {:.2} ms", sample.len(), sample_seconds * 1e3);
     println!(
         "  statistics of {} cells: {sum_seconds:.2} s",
         sums.first().copied().unwrap_or_default()
     );
-    println!("  {held_out} held out: {split_seconds:.1} s; {} MiB peak", memory_mib("VmHWM:"));
+    println!("  selecting {held_out} held-out records: {split_seconds:.1} s; {} MiB peak", memory_mib("VmHWM:"));
     if skipped.over_record_limit {
         println!("  there are more rows than a job may use: the rest was not read");
     }

@@ -17,7 +17,7 @@ pub struct Assets(Option<PathBuf>);
 #[derive(Debug, thiserror::Error)]
 pub enum AssetError {
     /// No asset folder is configured.
-    #[error("the job needs the {what} with SHA-256 {sha256}, and no folder of public files is set")]
+    #[error("the job needs the {what} with SHA-256 {sha256}, but no folder of public files is configured")]
     NoFolder {
         /// The kind of file, such as a tokenizer.
         what: &'static str,
@@ -25,7 +25,7 @@ pub enum AssetError {
         sha256: String,
     },
     /// No file of the folder has this content.
-    #[error("no file in {folder} is the {what} with SHA-256 {sha256}: put it there")]
+    #[error("no file in {folder} is the {what} with SHA-256 {sha256}: copy the {what} into that folder")]
     Missing {
         /// The kind of file, such as a tokenizer.
         what: &'static str,
@@ -150,9 +150,9 @@ mod tests {
         assert_eq!(assets.find("tokenizer", abc).unwrap(), folder.path().join("any name"));
         let other = "00".repeat(32);
         let error = assets.find("tokenizer", &other).unwrap_err().to_string();
-        assert!(error.contains(&other) && error.contains("put it there"), "{error}");
+        assert!(error.contains(&other) && error.contains("into that folder"), "{error}");
         let none = Assets::none().find("base model", abc).unwrap_err().to_string();
-        assert!(none.contains("no folder of public files is set"), "{none}");
+        assert!(none.contains("no folder of public files is configured"), "{none}");
         let gone = Assets::new(folder.path().join("gone")).find("tokenizer", abc);
         assert!(matches!(gone, Err(AssetError::Missing { .. })));
     }

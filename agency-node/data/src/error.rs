@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use crate::source::row::{Defect, Row};
 
 /// The message for text that is not UTF-8.
-pub(crate) const NOT_UTF8: &str = "text that is not UTF-8: save the file as UTF-8, or name its encoding under [file] of \
+pub(crate) const NOT_UTF8: &str = "the text is not UTF-8: save the file as UTF-8, or set its encoding in the [file] section of \
                                    a mapping (encoding = \"windows-1252\")";
 
 /// The message for a quoted cell that is never closed.
@@ -39,7 +39,7 @@ pub enum DataError {
     Malformed(String),
     /// A file of a folder lacks a column that another file has.
     #[error(
-        "malformed table: the files of the folder are not one table: {lacks} lacks the column {column:?} of {has}"
+        "malformed table: the files in the folder do not form one table: {lacks} lacks the column {column:?} of {has}"
     )]
     PartLacksColumn {
         /// The column.
@@ -53,7 +53,7 @@ pub enum DataError {
     #[error("{0}")]
     Unsupported(String),
     /// A row has a different number of cells from the header.
-    #[error("{}{found} cells, the header has {expected}: remove notes and titles, and quote fields that contain the separator", line_prefix(*.line))]
+    #[error("{}the row has {found} cell(s), but the header has {expected}: remove notes and titles, and quote fields that contain the separator", line_prefix(*.line))]
     Ragged {
         /// Line in the file, 1-based.
         line: u64,
@@ -98,7 +98,7 @@ pub enum DataError {
         line: u64,
     },
     /// A required column appears twice in the header.
-    #[error("the header has two columns {column:?}: rename one")]
+    #[error("the header has two columns named {column:?}: rename one")]
     AmbiguousColumn {
         /// The column.
         column: String,
@@ -141,7 +141,7 @@ pub enum DataError {
         column: String,
     },
     /// No row holds a usable conversation. The fields describe the first unusable row.
-    #[error("{}no usable conversation, here or in any other row: {problem}", line_prefix(*.line))]
+    #[error("{}no usable conversation in this row or any other: {problem}", line_prefix(*.line))]
     Conversation {
         /// Line in the file, 1-based.
         line: u64,
@@ -165,7 +165,7 @@ pub enum DataError {
         column: String,
     },
     /// No cell of a category column is one of the job's values.
-    #[error("column {column:?}: none of its cells is one of the values that the job lists")]
+    #[error("column {column:?}: no cell matches any of the values that the job lists")]
     Unmatched {
         /// The column.
         column: String,

@@ -35,7 +35,7 @@ pub struct BytePairs {
 pub fn train_tokenizer(texts: &[String], vocabulary: u32) -> Result<BytePairs, DataError> {
     if vocabulary < MIN_VOCABULARY {
         let problem = format!(
-            "{vocabulary} tokens: the byte tokens and the end-of-text token already need {MIN_VOCABULARY}"
+            "a vocabulary of {vocabulary} tokens is too small: the byte tokens and the end-of-text token already need {MIN_VOCABULARY} entries"
         );
         return Err(DataError::Tokenizer { problem });
     }

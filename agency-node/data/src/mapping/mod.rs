@@ -79,7 +79,7 @@ impl Mapping {
         if text.len() > MAX_MAPPING_BYTES {
             return Err(MappingError::new(
                 MappingError::WHOLE_FILE,
-                format!("more than {MAX_MAPPING_BYTES} bytes"),
+                format!("exceeds the limit of {MAX_MAPPING_BYTES} bytes"),
             ));
         }
         let fields: Fields = toml::from_str(text).map_err(|e| {
@@ -124,7 +124,7 @@ impl Mapping {
         for (name, rule) in fields.columns {
             let error = |problem| MappingError::new(format!("columns.{name}"), problem);
             if name.trim() != name || name.is_empty() {
-                return Err(error("a column's name must not begin or end with blanks".into()));
+                return Err(error("a column's name must not begin or end with whitespace".into()));
             }
             let mut rule = Rule::from_fields(&name, rule).map_err(error)?;
             rule.zone = zone.clone().unwrap_or_default();

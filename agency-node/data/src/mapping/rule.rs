@@ -69,7 +69,7 @@ impl Rule {
     /// Validates the settings of the column `name` and builds its rule.
     pub(super) fn from_fields(name: &str, fields: Column) -> Result<Self, String> {
         let origin = match (fields.from, fields.expr) {
-            (Some(_), Some(_)) => return Err("set either from or expr, not both".into()),
+            (Some(_), Some(_)) => return Err("set either `from` or `expr`, not both".into()),
             (Some(from), None) if from.trim().is_empty() => {
                 return Err("the `from` setting is empty".into());
             }
@@ -79,7 +79,7 @@ impl Rule {
         };
         let linear = match (fields.unit, fields.scale, fields.offset) {
             (Some(_), Some(_), _) | (Some(_), _, Some(_)) => {
-                return Err("set either unit, or scale and offset".into());
+                return Err("set either `unit`, or `scale` and `offset`".into());
             }
             (Some(unit), ..) => Some(units::conversion(&unit)?),
             (None, None, None) => None,
@@ -98,12 +98,12 @@ impl Rule {
         let codes = match (fields.values, fields.default, fields.keep_others) {
             (None, None, false) => None,
             (None, ..) => {
-                return Err("default and keep_others require a code table: set `values`".into());
+                return Err("`default` and `keep_others` require a code table: set `values`".into());
             }
             (Some(_), Some(_), true) => {
-                return Err("set either default or keep_others, not both".into());
+                return Err("set either `default` or `keep_others`, not both".into());
             }
-            (Some(values), _, _) if values.is_empty() => return Err("values is empty".into()),
+            (Some(values), _, _) if values.is_empty() => return Err("the code table `values` is empty".into()),
             (Some(values), default, keep) => {
                 let others = match default {
                     Some(value) => Unlisted::Value(value),

@@ -62,13 +62,13 @@ const UNITS: &[(&str, &str, f64, f64)] = &[
 /// A description of the problem, which lists the supported units if one is unknown.
 pub(super) fn conversion(text: &str) -> Result<(f64, f64), String> {
     let Some((from, to)) = text.split_once("->") else {
-        return Err(format!("unit = {text:?}: write it as \"F -> C\""));
+        return Err(format!("unit = {text:?}: expected a source and a target unit, as in \"F -> C\""));
     };
     let (from, to) = (find(from.trim())?, find(to.trim())?);
     if from.1 != to.1 {
         let (name, dimension) = (from.0, from.1);
         return Err(format!(
-            "unit = {text:?}: {name} is a {dimension} and {} a {}; for a conversion that depends on \
+            "unit = {text:?}: {name} is a {dimension}, but {} is a {}; for a conversion that depends on \
              the substance, set `scale` instead of `unit`",
             to.0, to.1
         ));

@@ -79,7 +79,7 @@ impl Records {
             outliers.map(|(name, problem)| format!("{name}: {problem}")).collect();
         outliers.extend(found.structure.quotes.row_like_text.map(|line| {
             format!(
-                "line {line}: all lines of a quoted text look like rows. They count as one row; if they are separate \
+                "line {line}: all lines of a quoted field look like rows. They count as one row; if they are separate \
                  rows, correct the stray quotation marks around them"
             )
         }));
@@ -266,7 +266,7 @@ mod tests {
                 "x;y\n1.5;1\n2.5;1\n",
                 "x: the cells now imply the setting decimal = \".\"",
             ),
-            ("x;y\n523;1\n", "x;y\n523;1\n1.234;2\n", "x: 1,234 or 1.234 may be thousands"),
+            ("x;y\n523;1\n", "x;y\n523;1\n1.234;2\n", "x: the separator in 1,234 or 1.234 may be a thousands"),
             ("x,y\n2024-03-01,1\n", "x,y\n3/1/2024,1\n", "x: 3/4/2020 may be March or April"),
             ("x,y\n2024-03-01,1\n", "x,y\n3/1/24,1\n", "x: two-digit years"),
             (
@@ -294,7 +294,7 @@ mod tests {
     #[test]
     fn rows_between_two_stray_quotes_are_reported() {
         let found = changes("t.csv", "x,note\n1,ok\n", "x,note\n1,\"5 mm\n2,ok\n3,6\"\n4,ok\n");
-        assert!(found.outliers[0].starts_with("line 2: all lines of a quoted text"), "{found:?}");
+        assert!(found.outliers[0].starts_with("line 2: all lines of a quoted field"), "{found:?}");
         let letter = "x,note\n1,\"Dear all,\nthank you\nJoe\"\n";
         assert_eq!(changes("t.csv", "x,note\n1,ok\n", letter), FormatChanges::default());
     }

@@ -79,7 +79,7 @@ impl ReportDisplay<'_> {
         for (name, rows) in groups {
             writeln!(f, "  {:>12}  {name:?}", format_thousands(*rows))?;
         }
-        writeln!(f, "  {:>12}  other: in none of these", format_thousands(*other))?;
+        writeln!(f, "  {:>12}  other: in none of these groups", format_thousands(*other))?;
         if report.is_unmatched() {
             writeln!(f, "    no row is in any of the job's groups: is a code table missing?")?;
         }

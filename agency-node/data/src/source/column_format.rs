@@ -37,7 +37,7 @@ pub(crate) fn check_date(date: Option<&str>, first_year: Option<u16>) -> Result<
             Ok(_) => Ok(()),
             Err(problem) => Err(format!("date = {date:?}: {problem}")),
         },
-        None if first_year.is_some() => Err("first_year requires date".into()),
+        None if first_year.is_some() => Err("`first_year` requires the `date` setting".into()),
         None => Ok(()),
     }
 }

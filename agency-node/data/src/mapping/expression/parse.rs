@@ -52,7 +52,7 @@ fn tokens(text: &str) -> Result<Vec<(Token, usize)>, String> {
             let length = rest.find(|c| !is_part(c)).unwrap_or(rest.len());
             let number = rest.get(..length).and_then(|digits| digits.parse().ok());
             let Some(number) = number.filter(|n: &f64| n.is_finite()) else {
-                return Err(format!("at character {at}: not a number"));
+                return Err(format!("invalid number at character {at}"));
             };
             (Token::Number(number), length)
         } else if first.is_alphabetic() || first == '_' {
@@ -117,7 +117,7 @@ impl Parser {
     /// Parses an expression whose operators have a binding power of at least `min_power`.
     fn expression(&mut self, min_power: u8, depth: usize) -> Result<Node, String> {
         if depth > MAX_DEPTH {
-            return Err(format!("nested more than {MAX_DEPTH} deep"));
+            return Err(format!("the expression is nested more than {MAX_DEPTH} levels deep"));
         }
         let mut left = self.operand(depth)?;
         while let Some((operator, power)) = self.peek().and_then(|(token, _)| operator(token)) {
@@ -163,7 +163,7 @@ impl Parser {
                 self.expect(")")?;
                 Ok(inside)
             }
-            Token::Symbol(symbol) => Err(format!("{symbol:?} where a value is expected")),
+            Token::Symbol(symbol) => Err(format!("found {symbol:?} where a value is expected")),
         }
     }
 

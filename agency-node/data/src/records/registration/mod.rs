@@ -33,7 +33,7 @@ pub enum RegistrationError {
     Data(#[from] DataError),
     /// The table's format cannot be inferred unambiguously.
     #[error(
-        "the table's format has to be declared, or a single row or person could decide how all others are read:\n\
+        "the table's format has to be declared, because otherwise a single row or person could determine how all other rows are parsed:\n\
          {problems}Check the settings below, add them to the mapping, and pass the mapping with --mapping FILE:\n\n\
          {lines}"
     )]
@@ -210,19 +210,19 @@ fn infer_quoting(
     if let Some(line) = quotes.stray_mark {
         missing_settings.add_file_key(
             format!(
-                "line {line} has a quotation mark outside of a quoted text. Together with an unclosed quotation mark \
+                "line {line} has a quotation mark outside a quoted field. Together with an unclosed quotation mark \
                  in another row, it would merge all rows between them into one cell. It is safest to export the \
                  table again with proper quoting"
             ),
             if has_multiline {
                 "quoting = \"standard\"  # accepts that risk".to_owned()
             } else {
-                "quoting = \"single-line\"  # if no text ever has a line break".to_owned()
+                "quoting = \"single-line\"  # if no field ever contains a line break".to_owned()
             },
         );
     } else if let (Some(escape), Some(literal)) = (quotes.backslash, quotes.literal_backslash) {
         missing_settings.add_file_key(
-            format!("a backslash escapes a quotation mark in line {escape}, but seems to be text in line {literal}"),
+            format!("a backslash escapes a quotation mark in line {escape}, but seems to be a literal character in line {literal}"),
             "quoting = \"backslash\"  # or \"standard\"".to_owned(),
         );
     } else if dialect.text_rule.is_some_and(|rule| rule.quoted)

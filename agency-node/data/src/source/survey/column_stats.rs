@@ -101,7 +101,7 @@ impl ColumnStats {
                     }
                     _ => false,
                 }),
-                "a date in another order or with another separator than the others",
+                "a date whose day/month order or separator differs from the rest of the column",
             ),
             Inferred::Text | Inferred::Truth => return None,
         };
@@ -117,7 +117,7 @@ impl ColumnStats {
     ) -> Option<String> {
         let is_default = inferred == Inferred::Numbers(None) && self.counts.points() == 0;
         (is_default && self.counts[Class::AmbiguousPoint] > 0 && file.has_commas()).then(|| {
-            "1.234 is read as a decimal number, although other columns have decimal commas. If it means thousands, set \
+            "1.234 is read as a decimal number, although other columns have decimal commas. If the point is a thousands separator, set \
              decimal = \",\" for this column"
                 .to_owned()
         })
@@ -150,17 +150,17 @@ impl ColumnStats {
         let (setting, problem, line) = match unresolved {
             UnresolvedSetting::Decimal if counts.ambiguous_numbers() == 0 => (
                 Setting::Decimal,
-                "its cells may be numbers with a decimal comma, or texts",
+                "the cells may be numbers with a decimal comma, or text",
                 decimal.to_owned(),
             ),
             UnresolvedSetting::Decimal => (
                 Setting::Decimal,
-                "1,234 or 1.234 may be thousands or decimals",
+                "the separator in 1,234 or 1.234 may be a thousands separator or a decimal mark",
                 decimal.to_owned(),
             ),
             UnresolvedSetting::MixedDecimals => (
                 Setting::Decimal,
-                "numbers with decimal points and with decimal commas: use one decimal mark",
+                "the column mixes decimal points and decimal commas: use one decimal mark",
                 decimal.to_owned(),
             ),
             UnresolvedSetting::DateOrder(separator_index) => {
@@ -168,7 +168,7 @@ impl ColumnStats {
             }
             UnresolvedSetting::MixedDates(separator_index) => (
                 Setting::Date,
-                "dates with the day first and with the month first: use one order",
+                "the column mixes day-first and month-first dates: use one order",
                 date(separator_index),
             ),
             UnresolvedSetting::Truth => (
@@ -178,7 +178,7 @@ impl ColumnStats {
             ),
             UnresolvedSetting::Type => (
                 Setting::Type,
-                "its cells may be numbers (5.0 equals 5) or codes (5.0 differs from 5)",
+                "the cells may be numbers (5.0 equals 5) or codes (5.0 differs from 5)",
                 "decimal = \".\"  # for codes, delete this line but keep the section header"
                     .to_owned(),
             ),

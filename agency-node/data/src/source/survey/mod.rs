@@ -245,7 +245,7 @@ pub fn bad_files(table: &mut dyn Table) -> Result<Vec<(String, &'static str)>, D
     }
     match bad.first() {
         Some((file, problem)) if bad.len() == files => {
-            let problem = format!("{problem}, and no other file of the folder can be used either");
+            let problem = format!("{problem}, and no other file in the folder can be used either");
             Err(DataError::Record { file: file.clone(), problem })
         }
         _ => Ok(bad),

@@ -85,7 +85,7 @@ pub(in crate::source) fn unpack(
         error => decompression_error(file_kind, error.into()),
     })?;
     let wrong_size = || {
-        decompression_error(file_kind, io::Error::other("a member does not have its declared size"))
+        decompression_error(file_kind, io::Error::other("an archive member does not have its declared size"))
     };
     let mut remaining = member.size();
     loop {
@@ -126,7 +126,7 @@ pub(super) fn open_member(
 ) -> Result<(MemberReader, String), DataError> {
     let mut archive = open(path, "zip archive")?;
     if archive.has_duplicate_names() {
-        let problem = "the zip archive has two members of the same name: pack it again";
+        let problem = "the zip archive has two members of the same name: recreate the archive";
         return Err(DataError::Unsupported(problem.into()));
     }
     let names: Vec<String> = members(&archive).into_iter().map(|(name, _)| name).collect();

@@ -41,7 +41,7 @@ pub(in crate::source) fn check_workbook(
         let metadata_suffixes = ["styles.xml", "workbook.xml", "theme1.xml", ".rels"];
         let (what, limit) = match name {
             _ if name.ends_with("sharedstrings.xml") => {
-                ("distinct texts", MAX_SHARED_STRINGS_BYTES)
+                ("distinct strings", MAX_SHARED_STRINGS_BYTES)
             }
             _ if metadata_suffixes.iter().any(|end| name.ends_with(end)) => {
                 ("styles or other metadata", MAX_METADATA_BYTES)
@@ -83,7 +83,7 @@ mod tests {
         }
         for (name, limit, expected) in [
             ("xl/worksheets/sheet1.xml", 2048 * MIB, "2 GiB"),
-            ("xl/sharedStrings.xml", 256 * MIB, "256 MiB of distinct texts"),
+            ("xl/sharedStrings.xml", 256 * MIB, "256 MiB of distinct strings"),
             ("xl/styles.xml", 32 * MIB, "32 MiB of styles"),
         ] {
             let check = |size| check_workbook(100 * MIB, &[(name.to_owned(), size)]);

@@ -214,8 +214,7 @@ impl<R: Read> Table for CsvTable<R> {
         }
         if found == RecordStatus::Unquoted {
             row.set_defect(Defect::Malformed(
-                "the row has no text in quotation marks, unlike every row at registration, so it looks like part of \
-                 a multi-line text: put its texts in quotation marks",
+                "the row has no quoted field, unlike every row at registration, so it looks like part of a multi-line field: put the row's text fields in quotation marks",
             ));
             return Ok(true);
         }

@@ -106,26 +106,26 @@ impl Field {
         let Self { name, start, end, width, decimals } = self;
         let problem = |text: &str| format!("field {name:?} of the layout: {text}");
         let first = start.unwrap_or(previous_end + 1).checked_sub(1);
-        let first = first.ok_or_else(|| problem("positions count from 1"))?;
+        let first = first.ok_or_else(|| problem("`start` must be at least 1"))?;
         let end = match (end, width.map(|width| first.saturating_add(width))) {
             (Some(end), Some(by_width)) if end != by_width => {
-                return Err(problem("end and width disagree; end is the field's last position"));
+                return Err(problem("`end` and `width` disagree; `end` is the field's last position"));
             }
             (Some(end), _) | (_, Some(end)) => end,
-            (None, None) => return Err(problem("it needs an end or a width")),
+            (None, None) => return Err(problem("`end` or `width` is required")),
         };
         if end <= first {
-            return Err(problem("it ends before it starts"));
+            return Err(problem("the field ends before it starts"));
         }
         if end > MAX_RECORD_BYTES {
-            return Err(problem(&format!("it ends after position {MAX_RECORD_BYTES}")));
+            return Err(problem(&format!("the field ends after position {MAX_RECORD_BYTES}")));
         }
         let decimals = decimals.unwrap_or(0);
         if decimals > MAX_DECIMALS {
-            return Err(problem(&format!("it has more than {MAX_DECIMALS} decimals")));
+            return Err(problem(&format!("the field has more than {MAX_DECIMALS} decimals")));
         }
         if name.trim().is_empty() {
-            return Err(problem("it needs a name"));
+            return Err(problem("the field needs a name"));
         }
         Ok(Span { name: name.trim().to_owned(), range: first..end, decimals })
     }
@@ -140,7 +140,7 @@ impl TryFrom<Vec<Field>> for Layout {
             let span = field.check(spans.last().map_or(0, |previous| previous.range.end))?;
             if !names.insert(span.name.clone()) {
                 return Err(format!(
-                    "the layout has two fields {:?}: rename or remove one",
+                    "the layout has two fields named {:?}: rename or remove one",
                     span.name
                 ));
             }

@@ -28,7 +28,7 @@ const MAX_DEPTH: usize = 16;
 const NULL_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// The defect message of the placeholder row that replaces a damaged file, or the unread remainder of one.
-const DAMAGED: &str = "a Parquet file of the folder cannot be read, so its rows are skipped";
+const DAMAGED: &str = "a Parquet file in the folder cannot be read, so its rows are skipped";
 
 /// One file and its partition values.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -238,7 +238,7 @@ impl FolderListing {
             let [other, first] = [&other.path, &first.path]
                 .map(|path| path.strip_prefix(folder).unwrap_or(path).display().to_string());
             return Err(DataError::Malformed(format!(
-                "the files of the folder are not one table: {other} is partitioned by different columns than {first}"
+                "the files in the folder do not form one table: {other} is partitioned by different columns than {first}"
             )));
         }
         let files: Vec<&Path> = self.parts.iter().map(|part| part.path.as_path()).collect();

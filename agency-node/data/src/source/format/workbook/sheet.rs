@@ -166,7 +166,7 @@ fn send_rows(
         if bytes > BATCH_BYTES + MAX_ROW_BYTES {
             let (row, limit) = (u64::from(index) + 1, MAX_ROW_BYTES >> 20);
             return Err(io::Error::other(format!(
-                "row {row} has more than {limit} MiB: shorten it"
+                "row {row} is larger than {limit} MiB: shorten it"
             )));
         }
         if let Some(row) = batch.last_mut() {

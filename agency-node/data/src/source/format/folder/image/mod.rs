@@ -44,7 +44,7 @@ impl Shape {
         match (self.channels, values) {
             (1 | 3, 1..=MAX_VALUES) => Ok(()),
             (1 | 3, _) => {
-                Err(format!("width, height and channels must give 1 to {MAX_VALUES} values"))
+                Err(format!("the product of width, height and channels must be between 1 and {MAX_VALUES}"))
             }
             _ => Err("channels must be 1 (grey) or 3 (red, green, blue)".into()),
         }
