@@ -48,7 +48,7 @@ impl Desk {
         let (desk, link) =
             DeskServer::bind_local(dir, self.key, self.port.unwrap_or_default()).await?;
         tokio::spawn(desk.serve());
-        eprintln!("this link opens the desk, once; Ctrl-C closes the desk:");
+        eprintln!("this single-use link opens the desk; Ctrl-C closes the desk:");
         println!("{}", *link);
         // `page` holds the private redirect file through which the browser opens the link. Keep it until the desk
         // closes.

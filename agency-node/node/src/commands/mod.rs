@@ -41,7 +41,7 @@ use crate::state::lock::DirLock;
     after_help = "First steps:
   export TRIBUTARY_NODE_DIR=/var/lib/tributary-node
   agency-node setup INVITATION   (prompts for settings, then runs the node)
-  agency-node doctor             (lists what still prevents work)"
+  agency-node doctor             (lists remaining set-up problems)"
 )]
 pub struct Cli {
     #[command(subcommand)]

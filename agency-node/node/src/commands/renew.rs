@@ -50,7 +50,7 @@ impl Renew {
 async fn renew_with_certificate(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
     if config.tls.is_some() {
         bail!(
-            "the certificate comes from the agency's own authority ([tls] in node.toml): have that authority \
+            "the certificate comes from the agency's own certificate authority ([tls] in node.toml): have that authority \
              renew it, and overwrite the old certificate file; the daemon detects the change"
         );
     }

@@ -107,7 +107,7 @@ impl AddArgs {
         let mapping = self.mapping.as_deref().map(check::read_mapping).transpose()?;
         let mapping = self.part.add_to_mapping(mapping)?;
         let mut source = Source { kind: self.format.unwrap_or_default(), mapping };
-        let failure_context = || format!("{} is not registered", path.display());
+        let failure_context = || format!("{} could not be registered", path.display());
         let unit = match &budget {
             BudgetSource::SharedWith(other) => {
                 format_detection::protected_unit(&dir, other).await?
@@ -140,7 +140,7 @@ impl AddArgs {
         }
         if self.declared_records.is_none() {
             println!(
-                "{name}: {declared} is published as its number of records, rounded with room for growth; \
+                "{name}: the public record count is {declared}, rounded with room for growth; \
                  --declared-records sets another number"
             );
         }
@@ -193,19 +193,18 @@ pub(super) async fn register_dataset(
         let same = (&old.path, old.declared_records) == (&row.path, row.declared_records);
         if !same || !has_same_budget(&ledger, name, budget) {
             bail!(
-                "a dataset {name} is already registered, with another file, count or budget; its terms cannot be \
-                 changed. If the count was a mistake, `dataset declare` corrects it"
+                "a dataset {name} is already registered, with another file, count or budget; these settings cannot be changed. If the count was a mistake, `dataset declare` corrects it"
             );
         }
         // Ignore the detected format, which an older registration may lack.
         if format_detection::owner_settings(&old.source) != format_detection::owner_settings(source)
         {
             bail!(
-                "{name} was registered before, with the same terms but another format or mapping: \
+                "{name} is already registered with the same settings, except for its format or mapping: \
                  `dataset map` replaces a mapping"
             );
         }
-        println!("{name} was registered before, with the same terms");
+        println!("{name} is already registered with the same settings");
         return Ok(false);
     }
     // The same records under two names must not have two budgets. Repeat the search for duplicates if the registered
@@ -216,7 +215,7 @@ pub(super) async fn register_dataset(
     for (other, relation) in copies {
         if !would_share(&ledger, budget, &other.name) {
             bail!(
-                "{} {relation}, as {}: one table has one budget. A second name for it is possible with \
+                "{} {relation}, as {}: a table can have only one budget. To register the table under a second name, use \
                  --shares-budget-with {}",
                 row.path,
                 other.name,
@@ -301,7 +300,7 @@ async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyho
         if overlap_fraction >= duplicates::OVERLAP_THRESHOLD {
             eprintln_hint!(
                 "warning: {:.0} % of the rows of the smaller table are in {} too. If these are the same people, they \
-                 now have two budgets, and nothing bounds the sum: `agency-node dataset share-budget {name} --with \
+                 now have two budgets, and no budget limits the combined privacy loss: `agency-node dataset share-budget {name} --with \
                  {}` merges the budgets",
                 overlap_fraction * 100.0,
                 other.name,
@@ -319,8 +318,7 @@ pub(super) fn declared_count_warning(dataset: &str, declared: u64, rows: u64) ->
         return declared::excess_warning(dataset, declared, rows);
     }
     Some(format!(
-        "--declared-records is {declared}, but the table has {rows} rows. Jobs use the declared numbers: with one \
-         far too large, training makes smaller steps, and all agencies' query and evaluation results lose precision. \
+        "--declared-records is {declared}, but the table has {rows} rows. Jobs use the declared numbers: if a declared number is far too large, training makes smaller steps, and all agencies' query and evaluation results lose precision. \
          After a mistake, `agency-node dataset declare` corrects the number"
     ))
 }
@@ -342,7 +340,7 @@ pub(crate) fn budget_limit(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLim
                  noise sampling and cryptography grows with the limit, so a few jobs would exhaust delta. At most \
                  {max_epsilon} works at this delta"
             ),
-            None => format!("an epsilon limit of {epsilon} at delta {delta:e} leaves nothing to spend"),
+            None => format!("an epsilon limit of {epsilon} at delta {delta:e} leaves no budget for jobs"),
         }
     })
 }
@@ -366,7 +364,7 @@ mod tests {
                 .map(|(n, rows)| declared_count_warning("d", n, rows)),
             [None, None, None]
         );
-        assert!(declared_count_warning("d", 27, 27_000).unwrap().contains("may be cut off"));
+        assert!(declared_count_warning("d", 27, 27_000).unwrap().contains("may be clipped"));
         assert!(declared_count_warning("d", 50_000_000, 10).unwrap().contains("has 10 rows"));
     }
 
@@ -374,7 +372,7 @@ mod tests {
     fn too_small_delta_or_epsilon_is_rejected() {
         let error = budget_limit(2.0, 1e-10).unwrap_err().to_string();
         assert!(error.contains("at least 1e-9"), "{error}");
-        assert!(budget_limit(0.001, 1e-6).unwrap_err().to_string().contains("nothing to spend"));
+        assert!(budget_limit(0.001, 1e-6).unwrap_err().to_string().contains("no budget for jobs"));
         budget_limit(2.0, 1e-6).unwrap();
     }
 
@@ -392,7 +390,7 @@ mod tests {
                 .unwrap_err()
                 .to_string();
         assert!(
-            second_name_error.contains("as a: one table has one budget"),
+            second_name_error.contains("as a: a table can have only one budget"),
             "{second_name_error}"
         );
         let person_level_limit = budget_limit(2.0, 1e-6).unwrap().for_unit(ProtectedUnit::Person);
@@ -448,7 +446,7 @@ mod tests {
         assert_eq!(ledger.accounts().len(), 1);
         assert!(
             register_dataset(&dir, "b", &copy, &Source::default(), 10, &own_budget).await.is_err(),
-            "terms cannot be changed"
+            "settings cannot be changed"
         );
     }
 }

@@ -142,7 +142,7 @@ async fn store_mapping(
     let (storage, name) = (dir.storage().await?, before.name.as_str());
     let mut row = before.clone();
     row.source.mapping = inherit_table_location(mapping, before.source.mapping.as_deref())?;
-    let unchanged_context = || format!("the mapping of {name} stays as it was");
+    let unchanged_context = || format!("the mapping of {name} was not changed");
     let unit = super::format_detection::protected_unit(dir, name).await?;
     let detected_rows =
         super::format_detection::detect_format(unit, Path::new(&row.path), &mut row.source);
@@ -199,7 +199,7 @@ fn removed_mapping_warning(name: &str, before: &Source) -> Option<String> {
     let (_, mapping) = super::format_detection::owner_settings(before);
     (!mapping.trim().is_empty()).then(|| {
         format!(
-            "without --mapping the table is read as it is, and the mapping that {name} had is gone. To restore it, \
+            "without --mapping the table is read as it is, and the previous mapping of {name} was removed. To restore it, \
              save the lines below as FILE and run `agency-node dataset map {name} --mapping FILE`\n\
              {mapping}"
         )
@@ -311,7 +311,7 @@ mod tests {
         assert!(stored().await.source.mapping.unwrap().contains("wert"));
         std::fs::write(&file, "[columns.x]\nfrom = \"nichts\"").unwrap();
         let error = format!("{:#}", replace_mapping(&dir, "d", Some(&file)).await.unwrap_err());
-        assert!(error.contains("stays as it was") && error.contains("columns.x"), "{error}");
+        assert!(error.contains("was not changed") && error.contains("columns.x"), "{error}");
         let remark = removed_mapping_warning("d", &stored().await.source).unwrap();
         assert!(remark.ends_with("\n[columns.x]\nfrom = \"wert\""), "{remark}");
         replace_mapping(&dir, "d", None).await.unwrap();
@@ -354,7 +354,7 @@ mod tests {
         std::fs::write(&table, "wert;y\n1,234;0\n").unwrap();
         let error = format!("{:#}", redetect(&dir, "d").await.unwrap_err());
         assert!(
-            error.contains("stays as it was") && error.contains("[written.\"wert\"]"),
+            error.contains("was not changed") && error.contains("[written.\"wert\"]"),
             "{error}"
         );
     }

@@ -45,7 +45,7 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
             jobs.is_empty(),
             "{name} keeps its {before} declared records, because these jobs were made with that number and would \
              fail if it changed: {}. Try again when they have ended. To end them now, use `agency-node study deny` \
-             (or `revoke`) for those that wait and `agency-node job abandon` for those in progress; the central team \
+             (or `revoke`) for pending jobs and `agency-node job abandon` for those in progress; the central team \
              has to submit them again",
             jobs.join(", ")
         );

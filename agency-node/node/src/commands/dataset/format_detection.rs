@@ -173,7 +173,7 @@ fn print_unusable_files(files: &[(String, &'static str)]) {
     if files.is_empty() {
         return;
     }
-    println!("files that no job can use: {}. All others are used:", files.len());
+    println!("files that no job can use: {} (all other files are used):", files.len());
     files
         .iter()
         .take(MAX_LISTED_FILES)

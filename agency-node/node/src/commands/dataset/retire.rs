@@ -35,7 +35,7 @@ pub(super) async fn retire(dir: &DataDir, name: &str, undo: bool) -> anyhow::Res
     let at = context::now(&storage).await?.0;
     context::audit_command(&storage, "dataset retire", &outcome).await?;
     storage.retire(name, (!undo).then_some(&*at)).await?;
-    println!("{outcome}; a job in progress continues, and budget and history stay");
+    println!("{outcome}; a job in progress continues, and the budget and history are kept");
     Ok(())
 }
 

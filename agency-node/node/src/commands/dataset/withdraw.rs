@@ -39,7 +39,7 @@ pub(super) async fn withdraw(
         confirm(name, &mut input.lock())?;
     }
     let now = context::now(&storage).await?;
-    let time = now.time().context("this node does not know the time")?;
+    let time = now.time().context("this node cannot determine the current time")?;
     let unix_seconds = u64::try_from(time.unix_timestamp())?;
     let digest = withdrawal_digest(&dir.config()?.agency, name, unix_seconds);
     let signature = dir.identity()?.sign(&digest.0);
@@ -57,7 +57,7 @@ fn confirm(name: &str, input: &mut impl BufRead) -> anyhow::Result<()> {
     std::io::stdout().flush()?;
     let mut typed = String::new();
     input.read_line(&mut typed)?;
-    ensure!(typed.trim() == name, "{name} is not withdrawn: another name was typed");
+    ensure!(typed.trim() == name, "{name} is not withdrawn: the name that you typed does not match");
     Ok(())
 }
 

@@ -70,6 +70,7 @@ impl Column {
         if texts.len() > MAX_DISTINCT_NUMBERS && 2 * finite > numbers.len() {
             let bands = GroupSpec { column: name, values: Vec::new(), edges: edges(&numbers) };
             let mut names = bands.names();
+            // The category of cells that are missing or not numeric.
             names.push("no number".to_owned());
             let record_bands =
                 numbers.iter().map(|number| bands.group_for_number(*number).into()).collect();

@@ -113,10 +113,10 @@ async fn build_report(
 fn attribution(job: &Job, state: &ModelState) -> anyhow::Result<Attribution> {
     let (name, plan) = (&job.spec().name, job.plan());
     let fairness = job.spec().fairness.as_ref();
-    let fairness = fairness.with_context(|| format!("job {name} compares no groups of people"))?;
+    let fairness = fairness.with_context(|| format!("job {name} defines no fairness groups"))?;
     ensure!(
         fairness.attribution,
-        "job {name} compares groups of people but does not attribute gaps to agencies: `attribution` is not set in \
+        "job {name} defines fairness groups but does not attribute gaps to agencies: `attribution` is not set in \
          its section [fairness]"
     );
     if let Some(estimate) = job.attribution(state) {

@@ -190,7 +190,7 @@ impl Display for Report {
             writeln!(f, "  and {more} more categories; --json lists them all")?;
         }
         if !self.singles.is_empty() {
-            writeln!(f, "\nsingle records, by line of the table")?;
+            writeln!(f, "\nindividual records, by line number in the table")?;
         }
         for RecordEffect { line, is, .. } in &self.singles {
             writeln!(f, "  {:>12}  {}", format_thousands(*line), is.join(", "))?;

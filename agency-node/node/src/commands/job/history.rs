@@ -38,7 +38,7 @@ pub(crate) async fn checkpoints(dir: &DataDir, evidence: Option<&Path>) -> anyho
         for stored in storage.checkpoints(&job).await? {
             println!("  {:>6} entries, head {}", stored.length, hex::encode(stored.head));
             if let Some(conflict) = &stored.conflict {
-                println!("         CONTRADICTS an earlier one: {conflict}");
+                println!("         CONTRADICTS an earlier checkpoint: {conflict}");
             }
         }
     }

@@ -113,7 +113,7 @@ fn select_jobs(
     });
     ensure!(
         jobs.len() == 1,
-        "{name_or_prefix:?} names {} of the jobs in progress, and nothing was abandoned; give at least {MIN_HASH_PREFIX} digits of a \
+        "{name_or_prefix:?} matches {} of the jobs in progress, so nothing was abandoned; give at least {MIN_HASH_PREFIX} digits of a \
          hash{job_list}",
         jobs.len()
     );
@@ -146,7 +146,7 @@ async fn abandon(dir: &DataDir, name_or_prefix: Option<&str>) -> anyhow::Result<
 fn describe_job(job: &StoredJob) -> String {
     match tributary_job::Manifest::from_canonical(&job.manifest) {
         Ok(manifest) => format!("job {}: {}", manifest.spec.name, manifest.spec.purpose()),
-        Err(error) => format!("a job whose manifest this software does not read ({error})"),
+        Err(error) => format!("a job whose manifest this version cannot read ({error})"),
     }
 }
 

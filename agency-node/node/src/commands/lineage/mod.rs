@@ -150,7 +150,7 @@ impl fmt::Display for Report {
         let mapping = self.registered.as_ref().and_then(|registered| registered.mapping.as_ref());
         match mapping {
             Some(mapping) => {
-                writeln!(f, "mapping, as it is now")?;
+                writeln!(f, "current mapping")?;
                 mapping.trim().lines().try_for_each(|line| writeln!(f, "  {line}"))
             }
             None => Ok(()),
@@ -168,7 +168,7 @@ impl Report {
                 "file and mapping are unchanged".to_owned()
             }
             (_, Some(changed)) => format!("file or mapping changed at {changed}"),
-            (Some(_), None) => "file or mapping have changed since this version".to_owned(),
+            (Some(_), None) => "file or mapping has changed since this version".to_owned(),
             (None, None) => "it is unknown whether file and mapping have changed".to_owned(),
         }
     }

@@ -94,6 +94,7 @@ async fn export(dir: &DataDir, job: &str, out: &Path) -> anyhow::Result<()> {
     let (row, model) = load(&storage, job).await?;
     let bytes = model.encode(&dir.config()?.agency).map_err(anyhow::Error::msg)?;
     let (spec, personal_tensors) = (model.job.spec(), model.job.plan().personal_names());
+    // In audit events, "own tensors" are the agency's personalised tensors.
     let contents = if personal_tensors.is_empty() {
         "shared parameters only"
     } else {
@@ -187,7 +188,7 @@ async fn find(storage: &Storage, name_or_prefix: &str) -> anyhow::Result<ModelRo
             format_list(&rows)
         ),
         several => bail!(
-            "several jobs are called {name_or_prefix}; give the beginning of a hash{}",
+            "several jobs are called {name_or_prefix}; give a prefix of the job's hash{}",
             format_list(several.iter().copied())
         ),
     }

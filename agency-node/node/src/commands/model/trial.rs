@@ -53,7 +53,7 @@ pub(super) async fn run(dir: &DataDirArg, job: &str, options: &Options) -> anyho
     let spec = job.spec();
     ensure!(
         spec.query.is_none() && spec.model.family().forest().is_none(),
-        "{} trains no network, so there is nothing to try",
+        "job {} does not train a neural network, so no trial is possible",
         spec.name
     );
     let policy = &context.policy;

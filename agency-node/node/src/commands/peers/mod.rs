@@ -149,7 +149,7 @@ async fn pin(
     }
     for (agency, fingerprint) in pairs {
         if context.consent.peers.contains_key(agency) {
-            println!("{agency} was pinned before, to the same key");
+            println!("{agency} is already pinned to this key");
             continue;
         }
         let row = PeerRow {

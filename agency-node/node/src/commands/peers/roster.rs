@@ -70,7 +70,7 @@ impl CheckedRoster {
                 listed_key.fingerprint(),
                 own_key.fingerprint()
             ),
-            None => bail!("the aggregator's roster does not have {agency}. {ADVICE}"),
+            None => bail!("the aggregator's roster does not list {agency}. {ADVICE}"),
         }
         let listed_key = VerifyingKey(roster.aggregator_signing_key);
         ensure!(

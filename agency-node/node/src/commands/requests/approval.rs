@@ -99,7 +99,7 @@ pub(super) async fn draft(
             "the dataset {dataset} is version {version} now, not {expected_version}: review the request again"
         );
     }
-    let issued = context.now.time().context("this node does not know the time")?;
+    let issued = context.now.time().context("this node cannot determine the current time")?;
     let expires = issued.checked_add(expires).into_iter().chain(end).min();
     let expires = expires.context("--expires is too far in the future")?.format(&Rfc3339)?;
     let (subject, times) = ((&*context.config.agency, hash), (&*context.now.0, &*expires));

@@ -73,7 +73,7 @@ pub(super) async fn run_card_action(
     }
     let card = DatasetCard::from_canonical(text)?;
     let (version, date) = (card.facts.version, &card.facts.date);
-    let heading = format!("{name}: card {version} of {date}, {}", short_hash(text));
+    let heading = format!("{name}: card version {version}, dated {date}, hash {}", short_hash(text));
     if action.show {
         print!("# {heading}\n{}", card.to_toml()?)
     } else {
@@ -190,7 +190,7 @@ fn warn_of_unhidden_columns(before: &str, new_card: Option<&DatasetCard>) {
     let shown = unhidden_columns(before, new_card);
     if !shown.is_empty() {
         eprintln!(
-            "warning: nothing hides these columns any more, and jobs may read them: {}. A card with `hidden = true` \
+            "warning: these columns are no longer hidden, and jobs may read them: {}. A card with `hidden = true` \
              for each hides them again",
             shown.join(", ")
         );
@@ -356,7 +356,7 @@ pub(super) fn exposure_warnings(
     exposed_sources.retain(|(_, inputs)| !inputs.is_empty());
     let warning = |(name, inputs): (String, Vec<String>)| {
         format!(
-            "columns.{name}: your mapping derives it from {}, which is not hidden: hide that, too, or write \
+            "columns.{name}: your mapping derives it from {}, which is not hidden: hide the source column too, or write \
              `unmapped = \"hide\"` in the mapping",
             inputs.join(", ")
         )

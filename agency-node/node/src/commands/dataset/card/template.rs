@@ -32,7 +32,7 @@ modifiers = []                            # such as "NCU" (no commercial use), "
 /// Returns the comment above a template that is printed to the terminal.
 pub(super) fn introduction(name: &str) -> String {
     format!(
-        "# The public description of {name}. All of it is published, including column names: remove anything that \
+        "# The public description of {name}. The whole card is published, including column names: remove anything that \
          is\n\
          # confidential. Then: agency-node dataset card {name} --set FILE\n"
     )
@@ -55,7 +55,7 @@ pub(super) fn template_toml(columns: Option<&[String]>) -> String {
     }
     let more = columns.len().saturating_sub(MAX_COLUMNS);
     if more > 0 {
-        let _ = writeln!(out, "# and {more} more, for which a card has no room");
+        let _ = writeln!(out, "# and {more} more, omitted because of the card's column limit");
     }
     out
 }
@@ -123,7 +123,7 @@ mod tests {
         assert!(template_toml(None).contains("has no header"));
         let many: Vec<String> = (0..MAX_COLUMNS + 7).map(|i| format!("c{i}")).collect();
         let template = template_toml(Some(&many));
-        assert!(template.ends_with("# and 7 more, for which a card has no room\n"));
+        assert!(template.ends_with("# and 7 more, omitted because of the card's column limit\n"));
         assert_eq!(template.matches("[columns.c").count(), MAX_COLUMNS);
     }
 }
