@@ -169,7 +169,7 @@ impl DataDir {
     pub async fn storage_unchecked(&self) -> anyhow::Result<Storage> {
         Storage::open(&self.0)
             .await
-            .with_context(|| format!("opening the state of {}", self.0.display()))
+            .with_context(|| format!("opening the state database in {}", self.0.display()))
             // Without the signing key, the audit log is read-only.
             .map(|storage| storage.with_signer(self.identity().ok().map(Arc::new)))
     }

@@ -65,7 +65,7 @@ impl DeskConfig {
         }
         let origin = url.origin().ascii_serialization();
         if origin != self.address {
-            return Err(format!("address: write it as browsers do, {origin}"));
+            return Err(format!("address: must be written as a normalised origin: {origin}"));
         }
         if self.certificate.is_some() && url.scheme() != "https" {
             return Err("address: must use https, since `certificate` is given".into());

@@ -99,7 +99,7 @@ pub fn no_such_page() -> PageContent {
 /// Builds an error page with the message that a command would print.
 pub fn failure_page(error: impl Into<anyhow::Error>) -> PageContent {
     let error: anyhow::Error = error.into();
-    error_page(StatusCode::CONFLICT, "This is not possible now", &format!("{error:#}"))
+    error_page(StatusCode::CONFLICT, "The action could not be completed", &format!("{error:#}"))
 }
 
 /// Admits a request to its page, or responds with an error.

@@ -222,7 +222,7 @@ async fn list(context: &CommandContext, all: bool, json: bool) -> anyhow::Result
     }
     if rows.is_empty() {
         println_hint!(
-            "no job waits for approval; `agency-node study list --all` shows those that have ended"
+            "no job is waiting for approval; `agency-node study list --all` shows those that have ended"
         );
     }
     for RequestStatus { kind, hash, name, dataset, first_seen, state, why, asks } in &rows {
@@ -338,7 +338,7 @@ pub(crate) fn inspect_table(context: &CommandContext, job: &Job) -> TableInspect
     };
     let (inspection, purpose) = match &spec.query {
         Some(query) => (records.inspect_for_query(query), "answer this query"),
-        None => (records.inspect(&spec.data), "serve this job"),
+        None => (records.inspect(&spec.data), "be used for this job"),
     };
     match inspection {
         Ok(Inspection { rows, report, changed_columns: changed_formats }) => {

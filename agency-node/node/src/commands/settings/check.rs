@@ -32,8 +32,7 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     let datasets = storage.datasets().await?;
     for (a, b, relation) in crate::datasets::duplicates::conflicts(&datasets, share_budget) {
         eprintln_hint!(
-            "warning: the file of {a} {relation} as dataset {b}, but the datasets have two budgets: nothing bounds \
-             what both reveal together. `agency-node dataset share-budget {b} --with {a}` merges the budgets"
+            "warning: the file of {a} {relation} as dataset {b}, but the datasets have two budgets: no budget limits their combined privacy loss. `agency-node dataset share-budget {b} --with {a}` merges the budgets"
         );
     }
     // Do not read the tables in full, which could exceed the service manager's start timeout.
@@ -67,10 +66,10 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     match trainers.probe_devices(&policy) {
         Ok(devices) => println!("{} is valid; this node trains on {devices}", file.display()),
         Err(problem) if trainers.required_at_start() => anyhow::bail!(problem),
-        // "Larger models" are those that need a separate trainer program (libtorch or transformers).
+        // The separate trainers are the libtorch and transformers programs.
         Err(problem) => {
             println!(
-                "{} is valid; larger models cannot be trained here: {problem}",
+                "{} is valid; models that need a separate trainer cannot be trained here: {problem}",
                 file.display()
             );
         }
@@ -92,11 +91,11 @@ pub(crate) fn file_mode_warnings(dir: &DataDir, config: &Config) -> anyhow::Resu
         let FilePermissions { path, mode, user, directory_owner: owner } = found;
         let shown = path.display();
         let (excess_bits, why) = if is_secret(&path, config) {
-            (mode & 0o077, "others may read or change it")
+            (mode & 0o077, "other users may read or change it")
         } else if path == policy {
             (mode & 0o022, "anyone who can write it decides what runs here")
         } else {
-            (mode & 0o022, "others may change it")
+            (mode & 0o022, "other users may change it")
         };
         if excess_bits != 0 {
             let fix_command = format!("`chmod {:o} {}`", mode & !excess_bits, quoted(&path));

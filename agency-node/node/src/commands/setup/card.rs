@@ -129,13 +129,13 @@ fn parse_column_answer(answer: &str) -> anyhow::Result<Option<Table>> {
     } else if let Some((min, max)) = answer.split_once("..") {
         let bound = |text: &str| {
             let number = text.trim().parse::<f64>().ok().filter(|number| number.is_finite());
-            number.context("bounds are two numbers, as in 0..120")
+            number.context("bounds must be two numbers, as in 0..120")
         };
         let (min, max) = (bound(min)?, bound(max)?);
-        ensure!(min < max, "the lower bound comes first");
+        ensure!(min < max, "the lower bound must come first");
         ("number", table([("min", min.into()), ("max", max.into())]).into())
     } else {
-        bail!("give bounds (0..120), values with commas between them, `hidden`, or nothing");
+        bail!("give bounds (0..120), comma-separated values, `hidden`, or nothing");
     };
     Ok(Some(table([(key, value)])))
 }

@@ -22,7 +22,7 @@ impl Interview {
         if path.exists() {
             answers =
                 serde_json::from_str(&tributary_files::read_text(&path)?).with_context(|| {
-                    format!("{} is damaged: delete it to answer again", path.display())
+                    format!("{} is damaged: delete it and answer the prompts again", path.display())
                 })?;
         }
         Ok(Self { path, answers })
@@ -72,7 +72,7 @@ mod tests {
         let answer =
             |question: &str, typed: &str| open().answer(question, || Ok(typed.to_owned())).unwrap();
         assert_eq!([answer("age", "0..120"), answer("name", "")], ["0..120", ""]);
-        open().answer("sex", || anyhow::bail!("the input has ended")).unwrap_err();
+        open().answer("sex", || anyhow::bail!("unexpected end of input")).unwrap_err();
         assert_eq!(
             ["age", "name", "sex"].map(|question| answer(question, "new")),
             ["0..120", "", "new"]

@@ -92,7 +92,7 @@ impl Setup {
         if report.problems.is_empty() {
             println!("the set-up is complete");
         } else {
-            println_hint!("left to do, as `agency-node doctor` lists it:");
+            println_hint!("remaining steps, as listed by `agency-node doctor`:");
             print!("{}", report.to_text());
         }
         if matches!(Daemon::probe(&dir)?, Daemon::Running(_)) {
@@ -120,7 +120,7 @@ impl Steps {
         }
         let answers = &self.answers;
         let requirements = [
-            (enrolled.is_some() || answers.invitation.is_some(), "the invitation's file"),
+            (enrolled.is_some() || answers.invitation.is_some(), "the invitation file"),
             (has_dataset || answers.path.is_some(), "--path FILE"),
             (has_policy || answers.preset.is_some(), "--preset questions|standard|strict|trial"),
             (has_policy || answers.steward.is_some(), "--steward NAME"),
@@ -158,8 +158,8 @@ impl Steps {
         let invitation = match (&self.answers.invitation, self.terminal) {
             (Some(file), _) => read_invitation(file)?,
             (None, Some(terminal)) => terminal
-                .ask("The invitation's file", "", |file| read_invitation(Path::new(file)))?,
-            (None, None) => bail!("give the invitation's file"),
+                .ask("Path of the invitation file", "", |file| read_invitation(Path::new(file)))?,
+            (None, None) => bail!("give the path of the invitation file"),
         };
         let Invitation { aggregator, token } = invitation;
         let reinvite_command = format!("aggregator invite {} --again", token.member());
@@ -195,7 +195,7 @@ impl Steps {
             .or(policy_stewards.clone().next().filter(|_| !has_steward));
         match steward_name {
             Some(steward_name) if context.consent.is_registered(steward_name) => {
-                println!("the steward {steward_name} is kept")
+                println!("the steward {steward_name} is already registered")
             }
             Some(steward_name) => {
                 crate::consent::check_steward_name(steward_name).map_err(anyhow::Error::msg)?;
@@ -237,7 +237,7 @@ impl Steps {
                 path.canonicalize().with_context(|| format!("--path {}", path.display()))?
             }
             (None, Some(terminal)) if datasets.is_empty() => {
-                terminal.ask("The table's file", "", resolve_path)?
+                terminal.ask("Path of the table file", "", resolve_path)?
             }
             (None, _) => {
                 if let Some(name) = &answers.dataset {
@@ -270,7 +270,7 @@ impl Steps {
                 Path::new(&row.path) == path
                     && answers.epsilon_limit.is_none_or(|given| Some(given) == limit),
                 "{name} is already registered, with the file {} and a budget of epsilon {}, and the set-up replaces \
-                 neither: leave --path and --epsilon-limit out, or choose another --dataset",
+                 neither: omit --path and --epsilon-limit, or choose another --dataset",
                 row.path,
                 limit.unwrap_or_default()
             );
@@ -281,7 +281,7 @@ impl Steps {
             (Some(limit), _) => limit,
             (None, Some(terminal)) => {
                 let question =
-                    "Its privacy budget: epsilon over all jobs, which can never be raised";
+                    "The dataset's privacy budget: epsilon over all jobs, which can never be raised";
                 terminal.ask(question, &add::DEFAULT_EPSILON.to_string(), |answer| {
                     let limit = answer.parse().ok().context("expected a number, such as 4")?;
                     add::budget_limit(limit, add::DEFAULT_DELTA).map(|_| limit)

@@ -81,7 +81,7 @@ fn create_or_load_key(
 ) -> anyhow::Result<VerifyingKey> {
     let folder = std::path::absolute(path)?.parent().map(PathBuf::from).unwrap_or_default();
     let folder =
-        folder.canonicalize().with_context(|| format!("the folder of {}", path.display()))?;
+        folder.canonicalize().with_context(|| format!("cannot access the folder of {}", path.display()))?;
     ensure!(
         !folder.starts_with(dir.path().canonicalize()?),
         "{} is in the node's directory, where the daemon could use the steward's key to approve jobs: choose another \
@@ -124,7 +124,7 @@ fn passphrase(
         let passphrase = terminal.secret("The steward's passphrase")?;
         if passphrase.len() < MIN_PASSPHRASE_BYTES {
             eprintln!("  the passphrase needs at least {MIN_PASSPHRASE_BYTES} characters");
-        } else if passphrase == terminal.secret("The passphrase again")? {
+        } else if passphrase == terminal.secret("Repeat the passphrase")? {
             return Ok(Some(passphrase));
         } else {
             eprintln!("  the passphrases differ");

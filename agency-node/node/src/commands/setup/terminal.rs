@@ -70,6 +70,6 @@ fn read_line() -> anyhow::Result<Zeroizing<String>> {
     std::io::stderr().flush()?;
     let mut line = Zeroizing::new(String::new());
     let bytes = std::io::stdin().read_line(&mut line).context("reading the answer")?;
-    ensure!(bytes > 0, "the input has ended");
+    ensure!(bytes > 0, "unexpected end of input");
     Ok(line)
 }

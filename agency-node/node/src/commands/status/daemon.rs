@@ -49,7 +49,7 @@ impl Daemon {
             },
             Self::Running(DaemonStatus { since, problem, .. }) => format!(
                 "the daemon is running; no session with the aggregator since {since}: {}",
-                problem.as_deref().unwrap_or("it has just begun to connect")
+                problem.as_deref().unwrap_or("the daemon has just begun to connect")
             ),
         }
     }

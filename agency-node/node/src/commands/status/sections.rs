@@ -21,16 +21,16 @@ pub(crate) fn node_section(dir: &DataDir, config: &Config, daemon: &Daemon) -> S
     };
     let own_key = dir.identity().ok().map(|identity| identity.verifying_key());
     let pinned = VerifyingKey::from_hex(&config.aggregator_key).ok();
-    // The "larger models" in the message below are those that the separate trainer program trains.
+    // The separate trainer is the libtorch or transformers program.
     let device = trainers::recorded_device(dir.path());
     Section::new("This node")
         .with_subject(&format!("agency {} at {}", config.agency, config.aggregator))
         .paragraph(daemon.summary())
-        .paragraphs(wait_reason.map(|wait_reason| format!("waits: {wait_reason}")))
+        .paragraphs(wait_reason.map(|wait_reason| format!("waiting: {wait_reason}")))
         .paragraphs(own_key.map(|key| format!("signing key {}", key.fingerprint())))
         .paragraphs(pinned.map(|key| format!("aggregator's signing key {}", key.fingerprint())))
         .paragraph(certificate_line(dir, config))
-        .paragraphs(device.map(|device| format!("larger models are trained {device}")))
+        .paragraphs(device.map(|device| format!("the separate trainer runs {device}")))
 }
 
 impl Overview {
@@ -66,7 +66,7 @@ impl Overview {
         };
         let table = Table::new_text("Pending requests", ["request", "hash", "dataset", "reason"]);
         let for_steward = match self.for_steward().as_slice() {
-            [] => "no job waits for a data steward".to_owned(),
+            [] => "no job is waiting for a data steward".to_owned(),
             all => format!("waiting for a data steward: {}", all.join(", ")),
         };
         Section::new("Waiting")
@@ -126,13 +126,13 @@ fn certificate_line(dir: &DataDir, config: &Config) -> String {
         let (serial, end) = (credentials.certificate()?.serial, credentials.not_after()?);
         let (end, due) = (certificate::utc(end), certificate::utc(credentials.renewal_due()?));
         let renewal = match (&config.tls, credentials.not_after()? < std::time::SystemTime::now()) {
-            (Some(_), _) => "renewed by the agency's own authority".to_owned(),
+            (Some(_), _) => "renewed by the agency's own certificate authority".to_owned(),
             (None, true) => {
                 "EXPIRED: run `agency-node renew --token-file` with a new token".to_owned()
             }
             (None, false) => format!("renewal due {due}"),
         };
-        anyhow::Ok(format!("certificate {serial} until {end}; {renewal}"))
+        anyhow::Ok(format!("certificate {serial} valid until {end}; {renewal}"))
     };
     dir.credentials(config).and_then(line).unwrap_or_else(|e| format!("certificate: {e:#}"))
 }

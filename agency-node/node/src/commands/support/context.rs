@@ -152,7 +152,7 @@ impl CommandContext {
         let job = Job::from_canonical(&request.manifest).with_context(unreadable)?;
         ensure!(
             job.hash().to_string() == request.job,
-            "the stored manifest is that of another job"
+            "the stored manifest belongs to another job"
         );
         Ok(job)
     }
@@ -261,7 +261,7 @@ impl CommandContext {
         let newest = self.storage.consent().await?;
         let is_new = newest.refusals.get(hash) != self.consent.refusals.get(hash);
         if let Some(refusal) = newest.refusal(hash).filter(|_| is_new) {
-            bail!("meanwhile {refusal}: review the request again");
+            bail!("the request's status has changed ({refusal}): review the request again");
         }
         Ok(())
     }
@@ -341,6 +341,7 @@ pub async fn store_refusal(
             (by, at, decision.with_message(&reason))
         }
         Decision::Withdrawn { steward, by, at, reason } => {
+            // Only this steward's approval is revoked; other approvals remain valid.
             (by, at, format!("the approval by {steward} alone: {reason}"))
         }
         Decision::Approved { .. } => bail!("an approval cannot be recorded as a refusal"),

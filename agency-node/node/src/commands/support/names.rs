@@ -51,5 +51,5 @@ impl DatasetArgument {
 
 /// Replaces the help of [`JobArgument`] in a command that also finds a job by the `name` in its job file.
 pub fn or_job_name(argument: clap::Arg) -> clap::Arg {
-    argument.help("The job's hash, the beginning of it, or the job's name")
+    argument.help("The job's hash, a prefix of the hash, or the job's name")
 }

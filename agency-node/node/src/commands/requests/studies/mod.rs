@@ -206,7 +206,7 @@ pub(super) async fn draft_for_study(
     };
     ensure!(
         !(study.charter && terms.own_networks),
-        "--own-networks is for studies, and this is a project"
+        "--own-networks applies only to studies, but this request is a project"
     );
     // An approval cannot outlast its study.
     let end = study_end(study).context("the study has no end date")?;
@@ -235,7 +235,7 @@ pub(super) async fn submit_for_study(
             StudyStatus::Excluded(why) => {
                 bail!("{why}. No approval changes that; only a dataset card with other terms does")
             }
-            StudyStatus::Expired(why) => bail!("the {} is over: {why}", study.noun()),
+            StudyStatus::Expired(why) => bail!("the {} has ended: {why}", study.noun()),
             StudyStatus::Pending(why) if validity.is_ok() => Effect::NeedsMoreApprovals(why),
             StudyStatus::Pending(why)
             | StudyStatus::Unreadable { why, .. }
@@ -245,14 +245,14 @@ pub(super) async fn submit_for_study(
     let note = note.await?;
     if let Some(project) = study.charter_project() {
         let receipt_text = format!(
-            "{steward} approved the project {project} ({}) with {dataset} until {expires}: its jobs may spend epsilon {} together",
+            "{steward} approved the project {project} ({}) with {dataset} until {expires}: its jobs may spend epsilon {} in total",
             offered.short_hash(),
             study.epsilon
         );
         return Ok(ApprovalReceipt { summary: receipt_text, note });
     }
     let receipt_text = format!(
-        "{steward} approved the study {} ({}) on {dataset}, {} version, until {expires}: its jobs may spend epsilon {} together{}",
+        "{steward} approved the study {} ({}) on {dataset}, {} version, until {expires}: its jobs may spend epsilon {} in total{}",
         study.title,
         offered.short_hash(),
         if any_version { "every" } else { "this" },

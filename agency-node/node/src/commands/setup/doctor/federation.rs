@@ -179,7 +179,7 @@ impl Examination<'_> {
             (consent.peers.len(), usize::from(policy.min_survivors).saturating_sub(1));
         if pinned < needed {
             let message =
-                format!("the keys of {pinned} other agencies are pinned, and a job needs {needed}");
+                format!("pinned keys of other agencies: {pinned}, but a job needs {needed}");
             report.problem("unpinned-keys", message, self.command("peers add AGENCY FINGERPRINT"));
         }
     }

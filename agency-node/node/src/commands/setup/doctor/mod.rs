@@ -152,7 +152,7 @@ impl Examination<'_> {
                 report.problem("trainer", problem, edit_command(&self.dir.config_file()));
             }
             Err(problem) => {
-                report.note("trainer", format!("larger models cannot be trained here: {problem}"));
+                report.note("trainer", format!("models that need a separate trainer cannot be trained here: {problem}"));
             }
         }
     }

@@ -90,7 +90,7 @@ impl Config {
         let text = std::fs::read_to_string(path).map_err(|e| e.to_string())?;
         let mut config: Self = toml::from_str(&text).map_err(|e| {
             // The parser's full message quotes the line, which might contain a password.
-            format!("{}; the keys are those of deploy/config/postgres.toml", e.message())
+            format!("{}; the valid keys are listed in deploy/config/postgres.toml", e.message())
         })?;
         let config_dir = path.parent().unwrap_or(Path::new("."));
         let files = [
@@ -116,7 +116,7 @@ impl Config {
         }
         let local = self.host.as_deref().is_none_or(tributary_daemon::machine::is_loopback_host);
         if self.tls() == Tls::Off && !local {
-            let problem = "tls = \"off\" sends records and password in the clear: only for a socket \
+            let problem = "tls = \"off\" sends records and password in the clear, so it is allowed only for a socket \
                            or a server on this machine";
             return Err(problem.into());
         }
@@ -151,7 +151,7 @@ impl Config {
         }
         let Some(variable) = &self.password_env else { return Ok(None) };
         let password = std::env::var(variable);
-        let password = password.map_err(|_| format!("the variable {variable} is not set"))?;
+        let password = password.map_err(|_| format!("the environment variable {variable} is not set"))?;
         Ok(Some(Zeroizing::new(password)))
     }
 }

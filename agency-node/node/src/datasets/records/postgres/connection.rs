@@ -68,19 +68,19 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, 
         config.statement_timeout_seconds
     );
     let begun = sqlx::raw_sql(AssertSqlSafe(begin)).execute(&mut connection).await;
-    begun.map_err(|e| redacted_error("beginning to read", &e))?;
+    begun.map_err(|e| redacted_error("starting the transaction", &e))?;
     let query = config.query.trim().trim_end_matches(';');
     // An unnamed prepared statement allows only one command, so a second one after a semicolon is rejected.
     let declare = format!("DECLARE records NO SCROLL CURSOR FOR {query}");
     let declared = sqlx::query(AssertSqlSafe(declare)).persistent(false).execute(&mut connection);
-    declared.await.map_err(|e| redacted_error("the query", &e))?;
+    declared.await.map_err(|e| redacted_error("preparing the query", &e))?;
     // This returns one row of NULLs without executing the query.
     let columns = format!(
         "SELECT q.* FROM (SELECT 1) AS one LEFT JOIN ({}\n) AS q ON false",
         without_terminator(query)
     );
     let columns = sqlx::raw_sql(AssertSqlSafe(columns)).fetch_one(&mut connection).await;
-    let columns = columns.map_err(|e| redacted_error("the columns of the query", &e))?;
+    let columns = columns.map_err(|e| redacted_error("reading the columns of the query", &e))?;
     let columns = columns.columns().iter().map(|column| {
         (column.name().to_owned(), Type::from_oid(column.type_info().oid().map_or(0, |oid| oid.0)))
     });
