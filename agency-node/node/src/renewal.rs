@@ -158,7 +158,7 @@ async fn renew_if_due(
     let due = credentials.renewal_due()?;
     if !own_tls && (refreshed.renew_now || SystemTime::now() >= due) {
         let renewed = renew(channel.clone(), &credentials, &ClientOptions::default()).await?;
-        renewed.save(dir.path()).context("storing the fresh certificate")?;
+        renewed.save(dir.path()).context("storing the renewed certificate")?;
         let (serial, until) =
             (renewed.certificate()?.serial, certificate::utc(renewed.not_after()?));
         tracing::info!(%serial, %until, "certificate renewed");

@@ -198,7 +198,7 @@ impl Trainers {
             let status = Process::new(self.program.clone()).ensure_running()?;
             let families = families.join(", ");
             record_device(&self.data_dir, &families, &status);
-            descriptions.push(format!("larger models {}: {families}", describe_runtime(&status)));
+            descriptions.push(format!("the libtorch trainer {}: {families}", describe_runtime(&status)));
         }
         Ok(descriptions.join("; "))
     }

@@ -69,7 +69,7 @@ pub fn configure(compute: &Compute) -> Result<String, TrainerError> {
     };
     Ok(match (wants_mixed_precision, matmul_kind) {
         (false, _) => description,
-        (true, Kind::BFloat16) => format!("{description}, products in bfloat16"),
+        (true, Kind::BFloat16) => format!("{description}, matrix products in bfloat16"),
         (true, _) => format!("{description}, in full precision (this processor has no bfloat16)"),
     })
 }

@@ -98,7 +98,7 @@ impl DeskServer {
     ) -> anyhow::Result<(Self, Zeroizing<String>)> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
             .await
-            .with_context(|| format!("--port {port}: is another program using it?"))?;
+            .with_context(|| format!("cannot listen on --port {port}: is another program using it?"))?;
         let address = listener.local_addr()?;
         let host = address.to_string();
         let (link, secret) = Link::generate()?;
@@ -124,7 +124,7 @@ impl DeskServer {
     pub async fn bind_service(dir: DataDir, config: &DeskConfig) -> anyhow::Result<Self> {
         let (service, tls) = Service::new(&dir, config)?;
         let listener = TcpListener::bind(config.listen).await.with_context(|| {
-            format!("desk.listen {}: is another program using it?", config.listen)
+            format!("cannot listen on desk.listen {}: is another program using it?", config.listen)
         })?;
         let (scheme, host) = config.address.split_once("://").unwrap_or_default();
         let (host, sessions) =

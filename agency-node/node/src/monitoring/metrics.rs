@@ -104,8 +104,8 @@ impl Metrics {
             last_observed: Mutex::default(),
             status_file: StatusFile::new(data_dir),
             ready: set
-                .register("ready", "Whether there is a session and a policy, as /readyz says"),
-            connected: set.register("connected", "Whether the session is open"),
+                .register("ready", "Whether the node has an aggregator session and a policy, as reported by /readyz"),
+            connected: set.register("connected", "Whether the session with the aggregator is open"),
             sessions: set.register("sessions", "Sessions that were opened"),
             job: set.register("job", "A training job in progress; no sample if there is none"),
             progress: set.register(
@@ -148,7 +148,7 @@ impl Metrics {
                 Gauge::default(),
             ),
             resident: set
-                .register_bytes("process_resident_memory", "Memory of this process in use"),
+                .register_bytes("process_resident_memory", "Memory used by this process"),
             follow: FollowMetrics::new(&mut set),
             set,
         }

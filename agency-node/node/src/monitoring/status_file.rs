@@ -161,7 +161,7 @@ impl StatusFile {
                 (None, Some(_)) => (None, false),
             };
             if should_log && idle_reason != state.status.waits {
-                tracing::info!("waits: {}", idle_reason.as_deref().unwrap_or_default());
+                tracing::info!("waiting: {}", idle_reason.as_deref().unwrap_or_default());
             }
             state.status.waits = idle_reason;
         });

@@ -212,7 +212,7 @@ async fn maintain_session(
             SessionEnd::Stopped => return Ok(LoopExit::Shutdown),
             SessionEnd::HandoverRequested => return Ok(LoopExit::Handover),
             SessionEnd::Renewed => {
-                tracing::info!("reconnecting with the fresh certificate");
+                tracing::info!("reconnecting with the renewed certificate");
                 continue;
             }
             SessionEnd::HelloOutdated => {

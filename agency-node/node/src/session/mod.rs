@@ -105,7 +105,7 @@ pub async fn run(
         hello.ledger = gate.reported_head.start_session(engine.ledger());
     }
     operator.retired_datasets.mark_announced();
-    to_server.send(hello.into()).await.context("sending the hello")?;
+    to_server.send(hello.into()).await.context("sending the hello message")?;
     let opened = tokio::select! {
         () = stop_requested(stop) => return Ok(SessionEnd::Stopped),
         opened = ServerFrames::open(channel, ReceiverStream::new(outgoing), options) => opened,
@@ -274,7 +274,7 @@ async fn exchange_frames(
         let frame = match ToNode::try_from(frame) {
             Ok(frame) => frame,
             Err(error) => {
-                let text = format!("a frame of the aggregator cannot be read: {error}");
+                let text = format!("a frame from the aggregator cannot be read: {error}");
                 return Ok(SessionEnd::Refused(text));
             }
         };

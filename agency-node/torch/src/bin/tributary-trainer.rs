@@ -72,7 +72,7 @@ fn handle_argument(argument: &str) -> ExitCode {
             println!("tributary-trainer {} (commit {commit})", env!("CARGO_PKG_VERSION"));
         }
         "--help" | "-h" => println!(
-            "Trains models that need libtorch. agency-node and simulate start this program by themselves.\n\n\
+            "Trains models that need libtorch. agency-node and simulate start this program automatically.\n\n\
              Options:\n  -h, --help     Print help\n  -V, --version  Print version"
         ),
         _ => {

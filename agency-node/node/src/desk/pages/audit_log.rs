@@ -27,10 +27,10 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
             section {
                 h2 { "Latest events" }
                 @if lines.is_empty() {
-                    p { "Nothing yet." }
+                    p { "There are no events yet." }
                 } @else {
                     (table)
-                    p.note { "Up to " (MAX_SHOWN_EVENTS) " of the newest events are shown: " code { "agency-node audit export" } " prints all." }
+                    p.note { "Up to " (MAX_SHOWN_EVENTS) " of the newest events are shown: " code { "agency-node audit export" } " prints all events." }
                 }
             }
         };

@@ -50,7 +50,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         }
         let main = html! {
             @if let Some(problem) = head_error { p.problem { (problem.to_string()) } }
-            @if accounts.is_empty() { p { "No dataset is registered, and nothing has a budget." } }
+            @if accounts.is_empty() { p { "No dataset is registered, so there are no budgets." } }
             @for account in &accounts { (account) }
             p.note {
                 "The budget ledger has " (ledger.head().length) " entries. Its head is "
@@ -74,7 +74,7 @@ fn budget_summary(status: &BudgetStatus, year: Option<f64>) -> Markup {
             ("spent", epsilon(status.spent)),
             ("with reservations", epsilon(status.committed)),
             ("left", epsilon(status.left)),
-            ("in the last 365 days", year.map(epsilon).unwrap_or_default()),
+            ("spent or reserved in the last 365 days", year.map(epsilon).unwrap_or_default()),
         ]))
     }
 }
@@ -148,11 +148,11 @@ fn jobs_table(
         [name, last.into(), is_open.into(), epsilon.into(), share.into()]
     };
     let table =
-        Table { numeric_columns: 3..5, ..Table::new_text("What each job has spent", headings) };
+        Table { numeric_columns: 3..5, ..Table::new_text("Budget spent by job", headings) };
     let table = table.rows(spendings.iter().take(MAX_LISTED_JOBS).map(row));
     html! {
         @if spendings.is_empty() { p { "No job has spent anything." } } @else { (table) }
-        @if spendings.len() > MAX_LISTED_JOBS { p.note { "The newest " (MAX_LISTED_JOBS) " of " (spendings.len()) " jobs." } }
+        @if spendings.len() > MAX_LISTED_JOBS { p.note { "Showing the newest " (MAX_LISTED_JOBS) " of " (spendings.len()) " jobs." } }
     }
 }
 

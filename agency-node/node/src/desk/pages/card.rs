@@ -50,14 +50,14 @@ pub async fn page(Extension(desk_request): RequestContext, Path(name): Path<Stri
         let locked = locked_notice(&desk_request, &name).await?;
         let main = html! {
             section {
-                h2 { "What others see" }
+                h2 { "Published card" }
                 @match &card {
                     Some(card) => { (render_card(card)) },
-                    None => { p { "Nothing: this dataset has no card that can be read." } },
+                    None => { p { "This dataset has no readable card." } },
                 }
             }
             section {
-                h2 { @if card.is_some() { "Change it" } @else { "Write one" } }
+                h2 { @if card.is_some() { "Edit the card" } @else { "Create a card" } }
                 (locked.unwrap_or_default())
                 @match &text {
                     Ok(text) => { (editor_form(&desk_request, &name, text)) },
@@ -66,7 +66,7 @@ pub async fn page(Extension(desk_request): RequestContext, Path(name): Path<Stri
             }
             @if cards.contains_key(&name) {
                 section {
-                    h2 { "Withdraw it" }
+                    h2 { "Card withdrawal" }
                     p { "Researchers will no longer find the dataset. They may have read the card already." }
                     (forms::post(&card_url(&name), &desk_request.token, &action_field("withdraw"), "Withdraw the card"))
                 }
@@ -160,13 +160,13 @@ async fn apply(
     };
     let main = html! {
         section {
-            h2 { "What others will see" }
+            h2 { "Preview of the card" }
             @for warning in &warnings { p.problem { (warning) } }
             (unhidden_warning(&unhidden))
             (render_card(&card))
             (publish)
         }
-        section { h2 { "Change it" } (editor_form(desk_request, name, &text)) }
+        section { h2 { "Edit the card" } (editor_form(desk_request, name, &text)) }
     };
     Ok(PageContent::new(format!("Card of {name}, not yet published"), main))
 }
@@ -221,7 +221,7 @@ async fn dataset(storage: &Storage, name: &str) -> Result<DatasetRow, PageConten
 }
 
 fn editor_form(desk_request: &DeskRequest, name: &str, text: &str) -> Markup {
-    let hint = "All of it is published, including column names: remove anything that is confidential. Bounds and values must be \
+    let hint = "The whole card is published, including column names: remove anything that is confidential. Bounds and values must be \
      public knowledge, never taken from the records.";
     let field = Field { name: "text", label: "The card, in TOML", hint, value: text };
     let fields = html! { (action_field("look")) (field.text_area(EDITOR_LINES)) };
@@ -240,10 +240,10 @@ fn errors_page(
     };
     let main = html! {
         section {
-            h2 { "What is wrong" }
+            h2 { "Errors in the card" }
             ul { @for mistake in &mistakes { li { (mistake) } } }
         }
-        section { h2 { "Change it" } (editor_form(desk_request, name, text)) }
+        section { h2 { "Edit the card" } (editor_form(desk_request, name, text)) }
     };
     let status = StatusCode::UNPROCESSABLE_ENTITY;
     PageContent {
@@ -256,7 +256,7 @@ fn confirmation_page(outcome: &str, unhidden: &[String], is_retired: bool) -> Pa
     let main = html! {
         p.lead { (outcome) "." }
         (unhidden_warning(unhidden))
-        @if is_retired { p.problem { "The dataset is retired: nobody sees its card until that is undone." } }
+        @if is_retired { p.problem { "The dataset is retired: nobody sees its card until the dataset is reinstated." } }
         p { "The running daemon informs the aggregator." }
         p { a href="/cards" { "All cards" } }
     };
@@ -268,7 +268,7 @@ fn unhidden_warning(columns: &[String]) -> Markup {
     html! {
         @if !columns.is_empty() {
             p.problem {
-                "Nothing hides these columns any more, and jobs may read them: " (columns.join(", "))
+                "These columns are no longer hidden, and jobs may read them: " (columns.join(", "))
                 ". A card with " code { "hidden = true" } " for each hides them again."
             }
         }

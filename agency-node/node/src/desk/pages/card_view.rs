@@ -11,11 +11,11 @@ pub fn render_card(card: &DatasetCard) -> Markup {
     let mut fields = card.display_fields();
     fields.insert(0, ("title", card.title.clone()));
     fields.push(("records", format!("{} declared", format_thousands(registration.records))));
-    fields.push(("card", format!("version {} of {}", registration.version, registration.date)));
+    fields.push(("card", format!("version {}, dated {}", registration.version, registration.date)));
     let row = |(name, column): (&String, &ColumnCard)| {
         [name.clone(), column.describe_range(), column.about.clone()]
     };
-    let table = Table::new_text("Columns of the dataset", ["column", "range", "about"]);
+    let table = Table::new_text("Columns of the dataset", ["column", "range", "description"]);
     let table = table.rows(card.columns.iter().map(row));
     html! {
         (facts(&fields))

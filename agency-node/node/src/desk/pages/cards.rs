@@ -18,10 +18,10 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let storage = desk_request.storage().await?;
         let datasets = storage.datasets().await.map_err(failure_page)?;
         let cards = storage.cards().await.map_err(failure_page)?;
-        let table = Table::new_text("Cards of datasets", ["dataset", "title", "card"]);
+        let table = Table::new_text("Dataset cards", ["dataset", "title", "card"]);
         let table = table.rows(datasets.iter().map(|dataset| row(dataset, &cards)));
         let main = html! {
-            p { "A card tells others what a dataset is and what it may be used for. You write it, the node signs it." }
+            p { "A card tells others what a dataset is and what it may be used for. You write the card, and the node signs it." }
             @if datasets.is_empty() {
                 p { "No dataset is registered." }
             } @else {
@@ -37,7 +37,7 @@ fn row(dataset: &DatasetRow, cards: &BTreeMap<String, String>) -> [Text; 3] {
     let (title, version) = match card {
         None => (String::new(), "none".to_owned()),
         Some(Ok(card)) => {
-            let version = format!("version {} of {}", card.facts.version, card.facts.date);
+            let version = format!("version {}, dated {}", card.facts.version, card.facts.date);
             (card.title, version)
         }
         Some(Err(_)) => (String::new(), "cannot be read: publish it again".to_owned()),

@@ -23,7 +23,7 @@ pub async fn confirm(
         let purpose = hex::decode_to_slice(&reply.challenge, &mut challenge).ok();
         let purpose = purpose.and_then(|()| steward.ceremonies.take(&challenge, Instant::now()));
         match purpose
-            .ok_or_else(|| confirmation_error("This step has expired or was answered before"))?
+            .ok_or_else(|| confirmation_error("This step has expired or was already completed"))?
         {
             Purpose::Creation => {
                 passkey::store_new_passkey(&desk_request, &challenge, &reply).await

@@ -21,7 +21,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
             .await
             .map_err(failure_page)?;
         let headings =
-            ["dataset", "declared records", "file", "read as", "budget account", "status"];
+            ["dataset", "declared records", "file", "format", "budget account", "status"];
         let table = Table::new_text("Registered datasets", headings);
         let table = table.rows(datasets.iter().map(|dataset| row(dataset, &ledger)));
         let main = html! {

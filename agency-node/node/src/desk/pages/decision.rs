@@ -100,18 +100,18 @@ pub fn section(
             } @else if let Err(page) = desk_request.check_dataset(context, &subject.request.dataset) {
                 (page.main)
             } @else {
-                h3 { @if steward_name.is_some() { "Approve it again" } @else { "Approve it" } }
+                h3 { @if steward_name.is_some() { "Approve the request again" } @else { "Approve the request" } }
                 (approval_form(desk_request, context, subject))
                 @if let Some(steward_name) = &steward_name {
-                    h3 { "Take your approval back" }
-                    p { "This affects the approval of " (steward_name) " only. Other approvals remain valid, and the request waits if too few remain." }
-                    (refusal_form(desk_request, subject, "take-back", "Take it back"))
+                    h3 { "Withdraw your own approval" }
+                    p { "This affects the approval of " (steward_name) " only. Other approvals remain valid, and the request is suspended if too few remain." }
+                    (refusal_form(desk_request, subject, "take-back", "Withdraw my approval"))
                 }
                 @if is_approved {
                     h3 { @if has_several_approvals { "Revoke all approvals" } @else { "Revoke the approval" } }
                     (refusal_form(desk_request, subject, "revoke", "Revoke"))
                 } @else if !is_denied {
-                    h3 { "Deny it" }
+                    h3 { "Deny the request" }
                     (refusal_form(desk_request, subject, "deny", "Deny"))
                 }
             }
@@ -212,7 +212,7 @@ fn validity_field(max_days: u32, last_day: Option<&str>) -> Markup {
         None => String::new(),
     };
     let value = format!("{preselected}d");
-    Field { name: "valid", label: "How long", hint: &hint, value: &value }.select(&choices)
+    Field { name: "valid", label: "Validity period", hint: &hint, value: &value }.select(&choices)
 }
 
 /// Renders the choice of dataset version for a study's approval.
@@ -233,7 +233,7 @@ fn version_field(version: Option<&str>) -> Markup {
 fn networks_field() -> Markup {
     let hint = "Custom networks consist of operations that this node supports, and contain no code. Without this option, each \
      such job needs your approval.";
-    let choice = ("yes", "Also for jobs that use a custom network", false);
+    let choice = ("yes", "Also approve jobs that use a custom network", false);
     checkboxes("own_networks", "Networks", hint, &[choice])
 }
 
@@ -322,7 +322,7 @@ pub async fn decide(
                 }
                 if is_too_long || (reason.trim().is_empty() && message.trim().is_empty()) {
                     return Err(rejection_page(&format!(
-                        "Say why, in at most {MAX_REASON} characters: the reason stays in this agency's audit log."
+                        "Give a reason of at most {MAX_REASON} characters: the reason stays in this agency's audit log."
                     )));
                 }
                 if what == "take-back" {
@@ -338,7 +338,7 @@ pub async fn decide(
                     )
                     .await;
                     return Ok(confirmation_page(
-                        "Taken back",
+                        "Your approval was withdrawn",
                         &hash,
                         &outcome.map_err(failure_page)?,
                         None,
@@ -418,7 +418,7 @@ async fn sign(
     let key = StewardKey::load(path, passphrase).map_err(|error| match error {
         KeyFileError::Sealed { .. } => rejection_page("Type the passphrase of the key file."),
         KeyFileError::Passphrase { .. } => {
-            rejection_page("This is not the passphrase of the key file.")
+            rejection_page("The passphrase of the key file is incorrect.")
         }
         other => failure_page(other),
     })?;
@@ -450,7 +450,7 @@ async fn ask_for_passkey(
     let is_any_version = statement.dataset_version == ANY_VERSION;
     let mut signed = vec![
         ("request", name),
-        ("its hash", statement.job.clone()),
+        ("request hash", statement.job.clone()),
         ("dataset", statement.dataset.clone()),
         (
             "version",
@@ -474,7 +474,7 @@ async fn ask_for_passkey(
         last_refusal: decision_form.before.clone(),
     };
     let main = html! {
-        p.lead { "Your passkey signs this approval. Nothing is decided before that." }
+        p.lead { "Your passkey signs this approval. The approval takes effect only after you sign." }
         (facts(&signed))
         (passkey::form(desk_request, purpose, Some(key), "Sign with your passkey")?)
         p { a href=(request_url) { "Back to the request" } }

@@ -17,7 +17,7 @@ const SIGNED_OUT_SECONDS: i64 = 90 * 24 * 3600;
 /// Renders the confirmation page of the link.
 pub async fn link_page() -> PageContent {
     let main = html! {
-        p { "This link opens the desk in this browser, once, for eight hours or until you sign out." }
+        p { "This single-use link opens the desk in this browser for eight hours or until you sign out." }
         form method="post" { button type="submit" { "Open the desk" } }
     };
     PageContent::new("Open the desk", main)
@@ -30,7 +30,7 @@ pub async fn enter(
     headers: HeaderMap,
 ) -> Result<Response, PageContent> {
     if !matches!(&desk.authentication, Authentication::Link(link) if link.redeem(&secret)) {
-        let text = "This link was used before: it works once. Restart `agency-node desk` to get a new link.";
+        let text = "This single-use link has already been used. Restart `agency-node desk` to get a new link.";
         return Err(error_page(StatusCode::FORBIDDEN, "The desk stays closed", text));
     }
     let unavailable_page = |text: String| {

@@ -90,7 +90,7 @@ fn attention_section(
         })
     };
     let line = |tone, badge_text, text: &String| html! { (badge(tone, badge_text)) " " span.text { (text) } };
-    let all: Vec<Markup> = request(true, "to decide")
+    let all: Vec<Markup> = request(true, "awaiting decision")
         .chain(problems.iter().map(|text| line(Tone::Bad, "problem", text)))
         .chain(request(false, "waiting"))
         .chain(waits.iter().map(|text| line(Tone::Plain, "waiting", text)))
@@ -142,7 +142,7 @@ fn summary_tiles(overview: &Overview) -> Markup {
     let to_decide = overview.requests.iter().filter(|request| request.for_steward).count();
     let running = overview.jobs.len() + overview.queries.len();
     let mut all = vec![
-        tile(to_decide.to_string(), "to decide", "/requests"),
+        tile(to_decide.to_string(), "awaiting decision", "/requests"),
         tile(running.to_string(), "running here", "/requests"),
     ];
     let budgets = overview.datasets.iter().filter_map(|dataset| {
@@ -181,7 +181,7 @@ mod tests {
         let link = |badge_text: &str, hash: &str| {
             format!("{badge_text}</span> <a href=\"/requests/{hash}\"")
         };
-        assert!(render_attention(&dir).await.contains(&link("to decide", &job)));
+        assert!(render_attention(&dir).await.contains(&link("awaiting decision", &job)));
         let jane = register(&context().await, "jane").await;
         approve(&context().await, &job, &jane, time::Duration::days(30), None).await.unwrap();
         assert!(
@@ -224,7 +224,7 @@ mod tests {
             (changed(|all| all.policy_problem = Some("none".into())).await, "no job can run here"),
         ];
         let study = offer(&dir, |_| {}).await;
-        assert!(render_attention(&dir).await.contains(&link("to decide", &study)));
+        assert!(render_attention(&dir).await.contains(&link("awaiting decision", &study)));
         std::fs::remove_file(root.path().join("t.csv")).unwrap();
         pages.push((changed(|_| {}).await, "dataset d: "));
         for (page, words) in pages {

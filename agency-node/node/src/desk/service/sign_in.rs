@@ -78,7 +78,7 @@ pub(super) async fn handle_callback(
     // Use a `Refresh` header instead of a redirect. After a redirect the browser would treat the next request as
     // cross-site and withhold the `SameSite=Strict` session cookie.
     let main =
-        html! { p { "You are signed in as " (steward.name) "." } p { a href=(next) { "Go on" } } };
+        html! { p { "You are signed in as " (steward.name) "." } p { a href=(next) { "Continue" } } };
     let page = ([(REFRESH, format!("0; url={next}"))], PageContent::new("Signed in", main));
     let response =
         desk.sessions.sign_in_with(&headers, Some(Arc::new(steward)), page.into_response());
@@ -111,7 +111,7 @@ fn admit(desk: &Desk, service: &Service, claims: Claims) -> Result<Steward, Refu
     let Claims { subject, email, user_info_failure, .. } = claims;
     let name = service.steward_of(&desk.dir, &subject, &email);
     let Some(name) = name.map_err(|error| Refusal::Internal(format!("{error:#}")))? else {
-        let address = if email.is_empty() { "no verified address" } else { &email };
+        let address = if email.is_empty() { "no verified email address" } else { &email };
         return Err(user_info_failure.unwrap_or_else(|| {
             Refusal::NotAdmitted(format!(
                 "Your organisation knows you as the subject {} with {address}. The node's operator has to name you as exactly \

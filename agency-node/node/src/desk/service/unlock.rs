@@ -46,7 +46,7 @@ pub fn access_denied_notice(
     }
     Some(html! {
         p.problem {
-            "The desk has not checked this against the records. A sign-in alone is not enough for that: "
+            "The checks against the dataset's records were skipped. A sign-in alone is not enough to run them: "
             a href={ (PAGE) "?next=" (safe_return_path(next)) } { "unlock the checks" } " with your passkey first."
         }
     })

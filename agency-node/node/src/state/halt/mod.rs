@@ -46,9 +46,9 @@ impl Halt {
     fn behind(aggregator_mark: LedgerMark, own_length: u64) -> Self {
         let reported = aggregator_mark.entries;
         let difference = if own_length < reported {
-            format!("this one has {own_length}")
+            format!("the local ledger has {own_length}")
         } else {
-            format!("entry {} of this one differs", reported.saturating_sub(1))
+            format!("entry {} of the local ledger differs", reported.saturating_sub(1))
         };
         let why = format!(
             "the aggregator has seen a budget ledger of this agency with {reported} entries, and {difference}: an \

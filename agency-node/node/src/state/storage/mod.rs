@@ -71,7 +71,7 @@ pub struct Storage {
 pub enum StorageError {
     /// A database error.
     #[error(
-        "state database: {0}; nothing was sent that is not recorded. {advice}",
+        "state database: {0}; everything that was sent has been recorded. {advice}",
         advice = advice::advice(.0)
     )]
     Database(sqlx::Error),
