@@ -47,7 +47,7 @@ fn check_names(table: &dyn Table) -> Result<(), DataError> {
     let names = table.names().unwrap_or_default();
     if names.iter().any(|name| name.contains(char::REPLACEMENT_CHARACTER)) {
         Err(DataError::Malformed(
-            "line 1: the header is not UTF-8: save the file as UTF-8, or name its encoding under [file] of a mapping"
+            "line 1: the header is not UTF-8: save the file as UTF-8, or set its encoding in the [file] section of a mapping"
                 .into(),
         ))
     } else {
@@ -93,7 +93,7 @@ mod tests {
         assert!(matches!(ragged, Err(DataError::Ragged { line: 3, expected: 2, found: 1 })));
         let encoding_error = check(b"a,\xff\n1,2\n").unwrap_err();
         assert!(matches!(encoding_error, DataError::Malformed(_)), "{encoding_error}");
-        assert!(encoding_error.to_string().contains("name its encoding"), "{encoding_error}");
+        assert!(encoding_error.to_string().contains("set its encoding"), "{encoding_error}");
         let many = check(b"a\n1\n2\n3\n4\n").unwrap_err();
         assert!(many.to_string().contains("more than 3 rows"), "{many}");
         let counted = |text: &[u8], rows| check_counted(&CsvTable::new(text, b',')?, rows, 0);

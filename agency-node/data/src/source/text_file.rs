@@ -45,12 +45,12 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
              .xlsx without a password",
         ),
         (Format::Xlsx | Format::Parquet, _) if is_packed => {
-            refusal("workbooks and Parquet files are not read inside an archive: unpack it")
+            refusal("workbooks and Parquet files cannot be read inside an archive: unpack it")
         }
         (_, Some(foreign)) => Err(DataError::Malformed(foreign.to_owned())),
         (Format::Xlsx, _) if start.is_empty() => Err(DataError::Empty),
         (Format::Xlsx, _) => refusal(
-            "it is not an Excel workbook, despite its name. If it is delimited text, rename it to .csv; if it is \
+            "the file is not an Excel workbook, despite its name. If it is delimited text, rename it to .csv; if it is \
              HTML or XML, open it in Excel and save it as .xlsx",
         ),
         (Format::Jsonl, _) => Ok(Box::new(
@@ -59,7 +59,7 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
         )),
         (Format::Fixed, _) => match options.part.layout.clone() {
             Some(layout) => Ok(Box::new(FixedWidthTable::new(bytes, layout, options))),
-            None => refusal("fixed-width text needs a layout: name the layout file with --layout"),
+            None => refusal("fixed-width text needs a layout: specify the layout file with --layout"),
         },
         _ => {
             let dialect = CsvDialect {
@@ -96,10 +96,10 @@ pub fn detected_part(path: &Path, options: &ReadOptions) -> Result<String, DataE
 pub(super) fn misnamed_parquet(path: &Path, error: DataError) -> DataError {
     let problem = match Container::detect(path) {
         Ok(Container::Workbook) => {
-            "it is an Excel workbook: its name should end in .xlsx".to_owned()
+            "the file is an Excel workbook: its name should end in .xlsx".to_owned()
         }
         Ok(Container::Gzip | Container::Zip) => {
-            "it is an archive, and Parquet files are not read inside one: unpack it".to_owned()
+            "the file is an archive, and Parquet files cannot be read inside an archive: unpack it".to_owned()
         }
         _ => {
             let start =

@@ -16,7 +16,7 @@ impl Event {
             }
             Self::OfferSeen { job, .. } => format!("{} was offered", describe_job(job)),
             Self::RequestOpened { job, why } => {
-                format!("job {} waits for an approval: {why}", short_hash(job))
+                format!("job {} is waiting for approval: {why}", short_hash(job))
             }
             Self::JobRefused { job, why, .. } => {
                 format!("job {} was refused: {why}", short_hash(job))
@@ -65,7 +65,7 @@ impl Event {
                     ""
                 };
                 format!(
-                    "{} asks for access to {}{excluded}: {}",
+                    "{} requests access to {}{excluded}: {}",
                     study.by, study.dataset, study.title
                 )
             }

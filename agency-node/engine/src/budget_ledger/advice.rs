@@ -128,10 +128,10 @@ impl std::fmt::Display for BudgetAdvice {
             .noise_multiplier
             .map(|z| format!("with a noise_multiplier of {z} for the planned rounds"));
         match (rounds, noise) {
-            (Some(rounds), Some(noise)) => write!(f, "It would fit {rounds}, or {noise}"),
-            (Some(suggestion), None) | (None, Some(suggestion)) => write!(f, "It would fit {suggestion}"),
+            (Some(rounds), Some(noise)) => write!(f, "The job would fit the budget {rounds}, or {noise}"),
+            (Some(suggestion), None) | (None, Some(suggestion)) => write!(f, "The job would fit the budget {suggestion}"),
             (None, None) => f.write_str(
-                "No number of rounds and no training noise would make it fit; the budget limit is permanent",
+                "No number of rounds and no noise multiplier would make the job fit the budget; the budget limit is permanent",
             ),
         }
     }

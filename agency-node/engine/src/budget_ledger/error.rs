@@ -42,7 +42,7 @@ pub enum BudgetError {
     IncompatibleTerms(String),
     /// The new limit is not lower, or leaves nothing to spend.
     #[error(
-        "the limit is {limit}: a new one must be lower, and above {min_epsilon:.3}, the epsilon of the smallest release"
+        "the epsilon limit is {limit}: a new limit must be lower, and above {min_epsilon:.3}, the epsilon of the smallest release"
     )]
     NotTighter {
         /// The current epsilon limit.
@@ -53,7 +53,7 @@ pub enum BudgetError {
     },
     /// The job's privacy unit does not cover the account's, as with a record-level job on a person-level budget.
     #[error(
-        "dataset {dataset}: its budget is kept per {registered}, and this job protects per {job}: costs cannot be \
+        "dataset {dataset}: the budget's privacy unit is the {registered}, but this job's is the {job}: costs cannot be \
          converted between privacy units; the job needs a mode that protects a {registered}"
     )]
     UnitMismatch {
@@ -86,7 +86,7 @@ pub enum BudgetError {
         attempt: u16,
     },
     /// An attempt cannot be marked as sent, because it is not charged or is already marked.
-    #[error("job {job}: round {round}, attempt {attempt}: no charged, unsent attempt matches")]
+    #[error("job {job}: round {round}, attempt {attempt}: the budget ledger has no matching attempt that is charged but not yet sent")]
     NotCharged {
         /// The job's hash, hex.
         job: String,
@@ -147,7 +147,7 @@ impl std::fmt::Display for BudgetShortfall {
         let (remaining, required) = ((limit - committed).max(0.0), epsilon_after_job - committed);
         write!(
             f,
-            "dataset {dataset}: this job would bring the total to epsilon {epsilon_after_job:.3}, the limit \
+            "dataset {dataset}: this job would bring the total to epsilon {epsilon_after_job:.3}, but the limit \
              is {limit:.3} (delta {delta:e}): {committed:.3} is spent or reserved so far, {remaining:.3} \
              is left, and the job needs {required:.3}"
         )?;
@@ -184,7 +184,7 @@ pub enum MergeError {
     },
     /// The accounts have different privacy units.
     #[error(
-        "one budget is kept per {0}, the other per {1}, and costs cannot be converted between these units: the \
+        "the budgets have different privacy units ({0} and {1}), and costs cannot be converted between these units: the \
          budgets cannot be merged. Retire one of the datasets (`agency-node dataset retire`)"
     )]
     DifferentUnits(ProtectedUnit, ProtectedUnit),

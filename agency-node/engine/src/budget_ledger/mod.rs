@@ -119,7 +119,7 @@ impl BudgetLedger {
             let ledger_entry =
                 BudgetEntry::from_body(&entry.body).map_err(|error| damaged(error.to_string()))?;
             if entry.kind != ledger_entry.kind() {
-                return Err(damaged("kind and content differ".into()));
+                return Err(damaged("the entry's kind does not match its content".into()));
             }
             self.apply(&ledger_entry, &entry.at).map_err(|e| damaged(e.to_string()))?;
             head = Head { length: sequence + 1, hash };

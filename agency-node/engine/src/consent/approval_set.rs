@@ -123,7 +123,7 @@ impl ApprovalSubject<'_> {
             &others
         };
         format!(
-            "approved by {names}, and the policy requires {required} people: waits for {others}{SHOW_HINT}{short_hash}`"
+            "approved by {names}, but the policy requires {required} approvers: awaiting approval by {others}{SHOW_HINT}{short_hash}`"
         )
     }
 

@@ -49,7 +49,7 @@ pub enum ApprovalError {
         what: &'static str,
     },
     /// The current time is unavailable.
-    #[error("this node does not know the time; it cannot check the approval's expiry")]
+    #[error("the current time is unavailable, so this node cannot check the approval's expiry")]
     NoClock,
     /// The approval's timestamps cannot be parsed.
     #[error("the approval has no valid expiry time")]
@@ -63,7 +63,7 @@ pub enum ApprovalError {
         expires: String,
     },
     /// The approval's issue time is in the future.
-    #[error("the approval by {steward} is from the future ({issued}); check the clocks")]
+    #[error("the approval by {steward} is dated in the future ({issued}); check the clocks")]
     FromFuture {
         /// The steward who approved.
         steward: String,
@@ -142,7 +142,7 @@ pub struct UnreadableCard {
 
 /// A text that cannot be the name of a data steward.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a steward's name: use 1 to {MAX_NAME} letters, digits and . _ @ -")]
+#[error("{0:?} is not a valid steward name: use 1 to {MAX_NAME} letters, digits and . _ @ -")]
 pub struct InvalidName(pub String);
 
 /// A text that is neither a fingerprint nor a signing key.

@@ -52,7 +52,7 @@ pub(super) fn check_job(
     };
     let context = MembershipContext { agency, dataset, now, dataset_version };
     let Some((charter, status)) = membership(policy, consent, project, &context) else {
-        return reject(format!("is not known here with the dataset {dataset}, or ended long ago"));
+        return reject(format!("is unknown to this node for the dataset {dataset}, or ended long ago"));
     };
     let waiting_verdict = match status {
         StudyStatus::Approved { .. } => None,
@@ -61,9 +61,9 @@ pub(super) fn check_job(
         }
         StudyStatus::Unreadable { why: reason, .. } => Some(Verdict::Unreadable(reason)),
         StudyStatus::Refused(reason) | StudyStatus::Excluded(reason) => {
-            return reject(format!("is not joined: {reason}"));
+            return reject(format!("has not been joined by this agency: {reason}"));
         }
-        StudyStatus::Expired(reason) => return reject(format!("is over: {reason}")),
+        StudyStatus::Expired(reason) => return reject(format!("has expired: {reason}")),
     };
     let is_outside_project = |agency: &&String| !charter.agencies.contains(agency);
     if let Some(other) =
@@ -95,14 +95,14 @@ pub(super) fn study_restriction(
     let StudyCase { agency, now, dataset_version, study, .. } = *case;
     let Some(project) = &study.project else {
         let reason =
-            "it names no project, and the policy requires one (`approval.project_required`)";
+            "the study names no project, but the policy requires one (`approval.project_required`)";
         return policy.project_required.then(|| StudyStatus::Refused(reason.to_owned()));
     };
     if study.charter {
         return None;
     }
     let context = MembershipContext { agency, dataset: &study.dataset, now, dataset_version };
-    let describe = |reason: &str| format!("its project {project}: {reason}");
+    let describe = |reason: &str| format!("the study's project {project}: {reason}");
     Some(match membership(policy, consent, project, &context).map(|(_, status)| status) {
         Some(StudyStatus::Approved { .. } | StudyStatus::Unreadable { .. }) => return None,
         // The project's charter may still arrive.

@@ -40,11 +40,11 @@ impl fmt::Display for ReviewReason {
                 "the job learns a numeric target without noise, which can reveal individual records"
             }
             Self::ExactLabels => {
-                "the job learns without noise, which can reveal the labels of individual records"
+                "the job trains without noise, which can reveal the labels of individual records"
             }
             Self::ExactAnalysis => "the analysis has no noise, which can reveal individual records",
-            Self::AgencyEffects => "the result has an estimate for this agency, beside its name",
-            Self::TableBounds => "the job's bounds and values were read from a table, and epsilon does not cover them",
+            Self::AgencyEffects => "the result includes an estimate for this agency, labelled with the agency's name",
+            Self::TableBounds => "the job's feature bounds and category values were read from a table, and epsilon does not cover them",
             Self::AgencyNames => "the model's documents would name this agency",
             Self::FreeText => {
                 "the model's documents have unreviewed text that speaks for this agency or mentions agencies"

@@ -151,15 +151,15 @@ impl SignedApproval {
     pub fn read(&self) -> Result<Approval, StatementError> {
         let malformed = |e: &dyn std::fmt::Display| StatementError::Malformed(e.to_string());
         if self.statement.len() > MAX_STATEMENT_BYTES {
-            return Err(malformed(&"it is too long"));
+            return Err(malformed(&"the text is too long"));
         }
         let approval: Approval =
             serde_json::from_str(&self.statement).map_err(|e| malformed(&e))?;
         if approval.version != VERSION {
-            return Err(malformed(&format!("version {}, not {VERSION}", approval.version)));
+            return Err(malformed(&format!("unsupported format version {}, expected {VERSION}", approval.version)));
         }
         if canonical_json(&approval).map_err(|e| malformed(&e))? != self.statement {
-            return Err(malformed(&"it is not in canonical form"));
+            return Err(malformed(&"the text is not in canonical form"));
         }
         Ok(approval)
     }

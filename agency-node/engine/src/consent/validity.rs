@@ -104,7 +104,7 @@ impl ApprovalSubject<'_> {
             ),
             (_, false) => {
                 format!(
-                    "none of {} is registered here: `agency-node steward add`",
+                    "none of the policy's data stewards ({}) is registered at this node: run `agency-node steward add`",
                     authorised_stewards.join(", ")
                 )
             }
@@ -113,7 +113,7 @@ impl ApprovalSubject<'_> {
                     1 => authorised_stewards.join(" or "),
                     people => format!("{people} of {}", authorised_stewards.join(", ")),
                 };
-                format!("waits for {approvers}{SHOW_HINT}{short_hash}`")
+                format!("awaiting approval by {approvers}{SHOW_HINT}{short_hash}`")
             }
         }
     }

@@ -60,7 +60,7 @@ impl Contribution for Training {
             None => "",
         };
         format!(
-            "one masked vector of {} numbers per training round, {} at most in all{content}",
+            "one masked vector of {} numbers per training round, at most {} vectors in total{content}",
             operation.vector_len, operation.attempts
         )
     }

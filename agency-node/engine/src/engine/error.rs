@@ -58,7 +58,7 @@ pub(super) enum RestoreError {
     #[error(transparent)]
     InitialState(#[from] StateError),
     /// The stored initial state already has completed rounds.
-    #[error("its stored initial state already has completed rounds")]
+    #[error("the job's stored initial state already has completed rounds")]
     InitialStateHasRounds,
     /// The agency's client state is missing or damaged.
     #[error(
@@ -74,7 +74,7 @@ pub(super) enum RestoreError {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StudyOfferError {
     /// The aggregator's signature does not verify.
-    #[error("it is not signed by the pinned aggregator key")]
+    #[error("the study is not signed by the pinned aggregator key")]
     Signature,
     /// The study's text is not UTF-8.
     #[error(transparent)]
@@ -83,13 +83,13 @@ pub(super) enum StudyOfferError {
     #[error(transparent)]
     Malformed(#[from] CardError),
     /// The study does not include this agency.
-    #[error("it is for other agencies")]
+    #[error("the study does not include this agency")]
     OtherAgencies,
     /// The study's request date is later than tomorrow.
-    #[error("its request date is in the future ({0}); check the clocks")]
+    #[error("the study's request date is in the future ({0}); check the clocks")]
     FromFuture(String),
     /// The study ended on the given day.
-    #[error("its last day was {0}")]
+    #[error("the study's end date was {0}")]
     Expired(String),
 }
 

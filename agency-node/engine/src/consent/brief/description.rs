@@ -58,7 +58,7 @@ pub(super) fn describe_gate(spec: &JobSpec) -> Option<String> {
             }
             (max_difference, None) => {
                 format!(
-                    "{metric} by {}, at most {} apart between groups",
+                    "{metric} by {}, a difference between groups of at most {}",
                     line.by,
                     max_difference.unwrap_or_default()
                 )
@@ -144,7 +144,7 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
 fn describe_group_column(spec: &JobSpec, groups: &GroupSpec) -> String {
     let (column, names) = (&groups.column, groups.names().join(", "));
     let is_input = spec.data.features.iter().any(|f| f.columns().any(|input| input == **column));
-    let input = if is_input { "" } else { "; the model never sees it" };
+    let input = if is_input { "" } else { "; not a model input" };
     let repair = match &spec.repair {
         Some(repair) if repair.by == *column => {
             "; training leaves some records out, by group and label"
@@ -153,7 +153,7 @@ fn describe_group_column(spec: &JobSpec, groups: &GroupSpec) -> String {
     };
     let purpose = match spec.fairness {
         Some(_) => "read to count records by group",
-        None => "read to tell groups apart",
+        None => "read to assign records to groups",
     };
     format!("{column} ({purpose}: {names}{input}{repair})")
 }
@@ -251,7 +251,7 @@ mod tests {
         let text = crate::fixtures::groups::job("");
         let columns = |text: &str| describe_columns(&JobSpec::from_toml(text).unwrap()).join("\n");
         let sex = "sex (read to count records by group: f, m";
-        assert!(columns(&text).contains(&format!("{sex}; the model never sees it)")));
+        assert!(columns(&text).contains(&format!("{sex}; not a model input)")));
         let input = "features = [{ kind = \"category\", column = \"sex\", values = [\"f\"] }, ";
         let job_with_input = text.replace("features = [", input);
         assert!(
@@ -268,7 +268,7 @@ mod tests {
         assert!(columns(&(text.clone() + repair)).contains("training leaves some records out"));
         let repair_without_fairness =
             text.split("\n[fairness]").next().unwrap().to_owned() + repair;
-        assert!(columns(&repair_without_fairness).contains("sex (read to tell groups apart: f, m"));
+        assert!(columns(&repair_without_fairness).contains("sex (read to assign records to groups: f, m"));
     }
 
     #[test]
@@ -280,7 +280,7 @@ mod tests {
         let description = describe_gate(&spec).unwrap();
         for part in [
             "true positive rate by sex, a ratio between groups of at least 0.8",
-            "; selection rate by sex, at most 0.5 apart between groups (",
+            "; selection rate by sex, a difference between groups of at most 0.5 (",
             "at a probability of at least 0.7)",
         ] {
             assert!(description.contains(part), "{part}: {description}");

@@ -353,7 +353,7 @@ fn describe_disclosures(job: &Job) -> Vec<String> {
         None => "without any noise: only secure aggregation hides it",
     };
     disclosures.push(format!(
-        "each of them {noise}; only sums over at least {} agencies are unmasked, and those are public in the \
+        "each vector above is sent {noise}; only sums over at least {} agencies are unmasked, and those are public in the \
          federation",
         plan.thresholds.u_min
     ));
@@ -369,7 +369,7 @@ fn describe_disclosures(job: &Job) -> Vec<String> {
     ));
     if job.spec().card.as_ref().is_some_and(|card| card.name_agencies) {
         disclosures.push(
-            "to recipients of the model: this agency's name, its declared records and the card of the dataset"
+            "to recipients of the model: this agency's name, its declared record count and the dataset card"
                 .to_owned(),
         );
     }

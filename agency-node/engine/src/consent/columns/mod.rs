@@ -114,7 +114,7 @@ impl ColumnCheck<'_> {
 }
 
 fn describe_reads(columns: &[String], reason: &str) -> Option<String> {
-    (!columns.is_empty()).then(|| format!("it reads {}, {reason}", columns.join(", ")))
+    (!columns.is_empty()).then(|| format!("the job reads {}, {reason}", columns.join(", ")))
 }
 
 #[cfg(test)]

@@ -118,7 +118,7 @@ impl std::fmt::Display for ApprovalBasis {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Policy => f.write_str("the policy requires no approval"),
-            Self::Automatic => f.write_str("within the automatic bounds of the policy"),
+            Self::Automatic => f.write_str("within the policy's limits for automatic approval"),
             Self::Steward { name, expires, .. } => {
                 write!(f, "approved by {name} until {expires}")
             }

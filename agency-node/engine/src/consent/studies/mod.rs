@@ -141,14 +141,14 @@ pub fn study_status(
         return StudyStatus::Refused(refusal);
     }
     let Some(end) = study_end(study).filter(|end| case.now.is_some_and(|now| now < *end)) else {
-        return StudyStatus::Expired(format!("its last day was {}", study.until));
+        return StudyStatus::Expired(format!("its end date was {}", study.until));
     };
     // Terms of use apply to the work within a project, not to its charter.
     let fit = if study.charter { Fit::Fits } else { fit_to_terms(case.terms, study) };
     if let Fit::Excluded(codes) = &fit {
         let codes = codes.join("; ");
         return StudyStatus::Excluded(format!(
-            "the terms of {} exclude it: {codes}",
+            "the terms of use of {} exclude the study: {codes}",
             study.dataset
         ));
     }
@@ -212,13 +212,13 @@ pub(super) fn check_access(
     };
     let short_hash = hash.get(..12).unwrap_or(hash);
     let study = consent.studies.get(hash).ok_or_else(|| {
-        let reason = "is not known here: the aggregator has not offered it, or it ended long ago";
+        let reason = "is unknown to this node: the aggregator has not offered it, or it ended long ago";
         Verdict::NotCovered(format!("the job's study {short_hash} {reason}"))
     })?;
     let not_covered =
         |reason: String| Err(Verdict::NotCovered(format!("the job's study {short_hash} {reason}")));
     if study.dataset != *dataset {
-        return not_covered(format!("is about the dataset {}, not {dataset}", study.dataset));
+        return not_covered(format!("applies to the dataset {}, not {dataset}", study.dataset));
     }
     if let Some(project) = &study.project {
         if study.charter {
@@ -269,7 +269,7 @@ pub(super) fn check_access(
         StudyStatus::Excluded(reason) => {
             return Err(Verdict::Excluded(format!("study {short_hash}: {reason}")));
         }
-        StudyStatus::Expired(reason) => return not_covered(format!("is over: {reason}")),
+        StudyStatus::Expired(reason) => return not_covered(format!("has expired: {reason}")),
     };
     if let Some(kind) = case.releases.iter().find(|kind| !study.operations.contains(kind)) {
         return not_covered(format!("does not cover {}", kind.name()));

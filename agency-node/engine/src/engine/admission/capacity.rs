@@ -13,7 +13,7 @@ use crate::policy::{Refusal, resources};
 /// Returns the name under which a job in progress appears in the refusal of another job. A project's job is not named,
 /// because the waiting job's submitter may be outside the project.
 pub(crate) fn public_job_name(job: &Job) -> &str {
-    if job.spec().project.is_some() { "(of a project)" } else { &job.spec().name }
+    if job.spec().project.is_some() { "(hidden by project isolation)" } else { &job.spec().name }
 }
 
 impl Engine {
@@ -86,6 +86,6 @@ impl Engine {
     fn busy_refusal(&self) -> Refusal {
         let active = self.jobs.training.iter();
         let names: Vec<&str> = active.map(|active| public_job_name(&active.job)).collect();
-        Refusal::new(RefusalCode::Busy, format!("in job {}", names.join(" and ")))
+        Refusal::new(RefusalCode::Busy, format!("occupied by job {}", names.join(" and ")))
     }
 }

@@ -113,7 +113,7 @@ impl Engine {
             && slot == Slot::Query
             && job.running.is_some()
         {
-            let text = format!("in job {}", super::capacity::public_job_name(&job.job));
+            let text = format!("occupied by job {}", super::capacity::public_job_name(&job.job));
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
         let preemptible = self.younger_jobs(offered.precedence);
@@ -151,7 +151,7 @@ impl Engine {
             });
         } else if self.postponed_queries.len() + pending_queries > MAX_WAITING_QUERIES + 1 {
             // An aggregator that respects `MAX_WAITING_QUERIES` never receives this refusal.
-            let text = "too many queries wait for agencies";
+            let text = "too many queries are waiting for agencies";
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
         self.consider_offer(now, offered, None, out);
@@ -259,7 +259,7 @@ impl Engine {
         }
         if !self.poll_trainer(&offered.job) {
             let name = &offered.job.spec().name;
-            let note = format!("job {name} will be answered once its model is loaded");
+            let note = format!("the offer of job {name} will be answered once its model is loaded");
             out.extend(retry.is_none().then_some(Output::Note(note)));
             let (epsilon, cost, deferral) = (None, None, None);
             self.waiting.push(PendingOffer { hash, offered, epsilon, cost, deferral, retry });
@@ -319,7 +319,7 @@ impl Engine {
         if self.missing_policy().is_none() {
             out.push(persist_request(job, now));
         }
-        out.push(Output::Note(format!("job {name} waits: {deferral}")));
+        out.push(Output::Note(format!("job {name} is deferred: {deferral}")));
         self.audit_request(now, hash.0, deferral, out);
         out.push(reply(hash.0, deferral.to_job_decision()));
     }
@@ -410,7 +410,7 @@ impl Engine {
                 yearly.min_epsilon
             ))),
             Some(yearly) => Err(budget_spent(format!(
-                "dataset {dataset}: this job would bring the last 365 days to epsilon {:.3} (delta {:e}), the policy \
+                "dataset {dataset}: this job would bring the total for the last 365 days to epsilon {:.3} (delta {:e}), but the policy \
                  allows {yearly_limit} a year: {:.3} is spent or reserved in that period. The job fits again when \
                  older charges are a year old",
                 yearly.committed_with_job, yearly.delta, yearly.committed
@@ -424,7 +424,7 @@ impl Engine {
         let windows = &self.setup.policy.hours;
         let Some(time) = now.time() else {
             let local =
-                "this node does not know the time, and the policy restricts the hours".to_owned();
+                "the current time is unavailable at this node, and the policy restricts the operating hours".to_owned();
             let public = Refusal::new(RefusalCode::OutsideHours, "");
             return (!windows.is_empty()).then(|| Deferral { local, ..public.into() });
         };
@@ -452,7 +452,7 @@ impl Engine {
             );
         }
         if slot == Slot::Training && !self.unresumable_jobs.is_empty() {
-            return refuse(RefusalCode::Busy, "an earlier job waits for the agency's operator");
+            return refuse(RefusalCode::Busy, "an earlier job is waiting for the agency's operator");
         }
         // A finished job never runs again.
         if self.ledger.is_closed(&hex::encode(hash)) {
@@ -468,18 +468,18 @@ impl Engine {
     fn read_offer(&self, offer: &JobOffer) -> Result<ParsedOffer, Refusal> {
         let digest = offer_digest(&offer.manifest);
         self.setup.aggregator.verify(&digest.0, &offer.signature).map_err(|_| {
-            let text = "not signed by the pinned aggregator key";
+            let text = "the offer is not signed by the pinned aggregator key";
             Refusal::new(RefusalCode::BadSignature, text)
         })?;
         let bad_manifest = |text: String| Refusal::new(RefusalCode::BadManifest, text);
         let text = std::str::from_utf8(&offer.manifest).map_err(|e| bad_manifest(e.to_string()))?;
         let job = Job::from_canonical(text).map_err(|e| bad_manifest(e.to_string()))?;
         if job.roster().aggregator != self.setup.aggregator {
-            return Err(bad_manifest("names an aggregator key other than the pinned one".into()));
+            return Err(bad_manifest("the manifest names an aggregator key other than the pinned one".into()));
         }
         if job.manifest().is_simulated() && !self.setup.simulated {
             return Err(bad_manifest(
-                "is marked as a simulation, but this agency is not simulated".into(),
+                "the manifest is marked as a simulation, but this agency is not simulated".into(),
             ));
         }
         let origin = start::verify_predecessor(job.manifest(), offer)
@@ -588,7 +588,7 @@ impl Engine {
         if deferral.code != RefusalCode::Busy {
             self.close_request(
                 hash,
-                format!("refused here: {}: {}", deferral.code, deferral.local),
+                format!("refused by this node: {}: {}", deferral.code, deferral.local),
                 out,
             );
         }

@@ -101,13 +101,13 @@ impl Engine {
             // by repeatedly changing the jobs' ranks.
             self.offer_limiter.record_uncharged_job(now, bytes);
             self.jobs.remove(hash);
-            let why = format!("it gives way to the older job {}", older.spec().name);
-            out.push(Output::Note(format!("job {name} waits: {why}")));
+            let why = format!("preempted by the older job {}", older.spec().name);
+            out.push(Output::Note(format!("job {name} is deferred: {why}")));
             out.push(Output::Persist(StateChange::Preempted { entry, job: job_hash.clone() }));
             let code = RefusalCode::Busy.to_string();
             out.push(Output::Audit(Event::JobPaused { job: job_hash, code, why }));
             let busy =
-                Refusal::new(RefusalCode::Busy, format!("in job {}", public_job_name(older)));
+                Refusal::new(RefusalCode::Busy, format!("occupied by job {}", public_job_name(older)));
             out.push(reply(*hash, Deferral::from(busy).to_job_decision()));
         }
     }

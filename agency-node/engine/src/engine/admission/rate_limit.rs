@@ -105,7 +105,7 @@ impl OfferLimiter {
     fn with_suppressed_count(&mut self, text: &str) -> String {
         match std::mem::take(&mut self.suppressed) {
             0 => text.to_owned(),
-            n => format!("{text} ({n} earlier entries about offers were left out)"),
+            n => format!("{text} ({n} earlier entries about offers were suppressed)"),
         }
     }
 }
