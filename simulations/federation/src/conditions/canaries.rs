@@ -74,7 +74,7 @@ impl Canaries {
         }
         if !job.training.personal.is_empty() {
             return Err(
-                "canaries: need one model shared by all agencies; leave training.personal out"
+                "canaries: need one model shared by all agencies; remove training.personal"
                     .into(),
             );
         }
@@ -82,7 +82,7 @@ impl Canaries {
         if data.person_column.is_some() && self.repeats.iter().any(|repeats| *repeats > max_records)
         {
             return Err(format!(
-                "canaries.repeats: at most {max_records} records per person are used"
+                "canaries.repeats: each entry must be at most {max_records}, the job's limit on records per person"
             ));
         }
         let rows = self.repeats.iter().try_fold(0usize, |all, one| all.checked_add(*one));

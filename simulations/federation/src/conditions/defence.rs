@@ -125,12 +125,12 @@ impl Defence {
             return match (mode, local) {
                 (PrivacyMode::None, Some(_)) => Ok(()),
                 (PrivacyMode::None, None) => Err(
-                    "defence: \"bounded-norm\" is for a job with [training.local]: without that section, clip_norm \
+                    "defence: \"bounded-norm\" applies only to a job with [training.local]: without that section, clip_norm \
                      bounds one record's gradient, not an agency's update"
                         .into(),
                 ),
                 _ => Err(
-                    "defence: \"bounded-norm\" is for mode \"none\": noise makes an honest vector's norm exceed clip_norm"
+                    "defence: \"bounded-norm\" applies only to mode \"none\": noise makes an honest vector's norm exceed clip_norm"
                         .into(),
                 ),
             };
@@ -146,8 +146,7 @@ impl Defence {
         // disjoint groups can both be large enough.
         if mode.is_private() {
             return Err(format!(
-                "defence: mode {:?} relies on the noise of more than half of all agencies in every unmasked sum, and \
-                 a group has {} of {cohort_size}: its guarantee would not hold. Use mode \"none\", or no groups",
+                "defence: mode {:?} relies on the noise of more than half of all agencies in every unmasked sum, but a group has {} of {cohort_size} agencies: the privacy guarantee would not hold. Use mode \"none\", or no groups",
                 mode.name(),
                 cohort_size / groups
             ));
@@ -224,7 +223,7 @@ mod tests {
         };
         assert_rejected(median(11), &non_private, "allows at most 10");
         assert_rejected(median(2), &non_private, "at least 3");
-        assert_rejected(median(3), &job, "its guarantee would not hold");
+        assert_rejected(median(3), &job, "the privacy guarantee would not hold");
         let trimmed = |trim| Defence::TrimmedMeanOfGroups { groups: 5, trim };
         assert_rejected(trimmed(0.5), &non_private, "defence.trim");
         assert_rejected(Defence::BoundedNorm {}, &job, "mode \"none\"");

@@ -167,7 +167,7 @@ impl Conditions {
             return Ok(());
         }
         Err("protocol: \"full\" is what real agencies run, and it does not support [participation], [[attacks]] or \
-         [defence]: leave these out, or use \"sums\""
+         [defence]: remove these sections, or use \"sums\""
             .into())
     }
 

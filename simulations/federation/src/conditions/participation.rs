@@ -121,8 +121,7 @@ impl Participation {
         // A cohort smaller than `u_min` fails even without dropouts.
         let Some(tolerated_dropouts) = cohort_size.checked_sub(min_survivors) else {
             return Err(format!(
-                "participation.cohort: {cohort_size} agencies are selected, and mode {mode:?} unmasks no sum of \
-                 fewer than {min_survivors}: {advice}"
+                "participation.cohort: {cohort_size} agencies are selected, but mode {mode:?} needs at least {min_survivors} to unmask a sum: {advice}"
             ));
         };
         let dropout_distribution =
@@ -135,8 +134,8 @@ impl Participation {
                 format!("one round in {:.0}", 1.0 / failure_rate)
             };
             return Err(format!(
-                "participation.drop_out: of {cohort_size} agencies fewer than {min_survivors} would be left in \
-                 {failure_rate}, and mode {mode:?} unmasks no such sum: {advice}"
+                "participation.drop_out: fewer than {min_survivors} of {cohort_size} agencies would be left in \
+                 {failure_rate}, too few for mode {mode:?} to unmask the sum: {advice}"
             ));
         }
         Ok(())
@@ -228,13 +227,13 @@ mod tests {
         assert_eq!(with_cohort(Some(80), 0.0).check(&job(100)), Ok(()));
         let error = with_cohort(Some(50), 0.0).check(&job(100)).unwrap_err();
         assert!(
-            error.contains("no sum of fewer than 80") && error.contains("down to 61"),
+            error.contains("needs at least 80 to unmask a sum") && error.contains("down to 61"),
             "{error}"
         );
         let error = with_cohort(None, 0.2).check(&job(100)).unwrap_err();
         assert!(error.contains("drop_out") && error.contains("fewer than 80"), "{error}");
         let error = with_cohort(Some(80), 0.1).check(&job(100)).unwrap_err();
-        assert!(error.contains("fewer than 80 would be left in most rounds"), "{error}");
+        assert!(error.contains("fewer than 80 of 80 agencies would be left in most rounds"), "{error}");
         let mut tolerant_job = job(100);
         tolerant_job.secure_aggregation.dropout_fraction = 0.39;
         assert_eq!(with_cohort(None, 0.1).check(&tolerant_job), Ok(()));

@@ -204,7 +204,7 @@ fn needed_columns(
             candidates.partition(|name| headers.iter().all(|names| contains(names, name)));
         if !lacking.is_empty() {
             notes.push(format!(
-                "left out, because not every agency has them: {}",
+                "columns excluded because not every agency has them: {}",
                 lacking.join(", ")
             ));
         }

@@ -54,7 +54,7 @@ fn data_error(problem: String) -> SimulationError {
 pub(super) fn entries(folder: &Path) -> Result<Vec<PathBuf>, SimulationError> {
     if folder.is_file() {
         return Err(SimulationError::Data(format!(
-            "{} is a file; --data names a folder with a subfolder for each agency, as in DATADIR/AGENCY/TABLE.csv",
+            "{} is a file; --data must be a folder with a subfolder for each agency, as in DATADIR/AGENCY/TABLE.csv",
             folder.display()
         )));
     }
@@ -194,13 +194,13 @@ impl Tables {
 /// Returns a note if a column's values may be misinterpreted.
 fn remark(name: &str, profile: &Profile) -> Option<String> {
     if let Some(currencies) = profile.currencies() {
-        return Some(format!("{name} has amounts in {currencies}, so it has no sum or range"));
+        return Some(format!("{name} has amounts in {currencies}, so its sum and range cannot be computed"));
     }
     if let survey::Kind::Texts { values: Some(values), .. } = profile.kind()
         && let Some((one, other)) = case_variants(&values)
     {
         return Some(format!(
-            "{one} and {other} are two values of {name}, because values are case-sensitive"
+            "{one} and {other} are distinct values of {name}, because values are case-sensitive"
         ));
     }
     let marker = String::from_utf8_lossy(profile.missing_markers()?).into_owned();

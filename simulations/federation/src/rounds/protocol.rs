@@ -185,11 +185,11 @@ impl Federation {
             // Later rounds report progress through their log entries.
             _ if !self.round_millis.is_empty() => self.process_node_frames(&mut |_| {}),
             JobPhase::Offering => self
-                .process_node_frames(&mut progress_reporter("agencies check the job", on_status)),
+                .process_node_frames(&mut progress_reporter("agencies are checking the job", on_status)),
             JobPhase::Keying => self
-                .process_node_frames(&mut progress_reporter("agencies agree on keys", on_status)),
+                .process_node_frames(&mut progress_reporter("agencies are agreeing on keys", on_status)),
             _ => self.process_node_frames(&mut progress_reporter(
-                "agencies work on the first round",
+                "agencies are computing the first round",
                 on_status,
             )),
         };

@@ -27,10 +27,10 @@ impl Calculation {
             Section::new("Thresholds").facts([
                 ("an agency shares keys with", peers),
                 ("C, agencies that may collude", self.corrupt.to_string()),
-                ("signatures of a quorum", self.quorum.to_string()),
+                ("signatures for a quorum", self.quorum.to_string()),
                 ("shares to reconstruct a seed", format!("{} of {share_holders}", self.shamir_t)),
                 ("unmasking a sum needs at least", format!("{} of {nodes} agencies", self.u_min)),
-                ("a lane takes values up to", format!("{} per agency", self.max_value)),
+                ("maximum value of a lane", format!("{} per agency", self.max_value)),
             ]),
             Section::new("Tolerated dropouts").paragraph(format!(
                 "{tolerated_dropouts} of the {cohort} agencies invited to a round may drop out at any point; one \
@@ -62,7 +62,7 @@ impl Calculation {
     fn guarantees(&self) -> [Section; 3] {
         let Self { nodes, u_min, corrupt: c, honest_survivors: h, .. } = *self;
         let sum =
-            format!("one sum per round, over at least {u_min} agencies, even if it is malicious");
+            format!("one sum per round, over at least {u_min} agencies, even if the aggregator is malicious");
         let colluding = format!(
             "with up to {c} colluding agencies: that sum minus their own vectors, which is a sum over at least {h} \
              honest agencies"
@@ -75,7 +75,7 @@ impl Calculation {
             Section::new("What the aggregator can learn")
                 .list([sum].into_iter().chain((c > 0).then_some(colluding)))
                 .list(["who took part, when, from where, and how many bytes were sent"]),
-            Section::new("What it cannot learn").list([
+            Section::new("What the aggregator cannot learn").list([
                 &format!("any single agency's vector, as long as no more than {c} of {nodes} agencies collude with it"),
                 "anything about a finished round from a node that is compromised later, even with recorded traffic \
                  and a quantum computer",
@@ -127,7 +127,7 @@ mod tests {
     fn page_explains_what_the_aggregator_can_learn() {
         let text = calculate(&settings(10), &Rates::reference()).unwrap().to_string();
         for words in [
-            "over at least 8 agencies, even if it is malicious",
+            "over at least 8 agencies, even if the aggregator is malicious",
             "with up to 2 colluding agencies",
             "at least 6 honest agencies",
             "7 of 10",

@@ -65,7 +65,7 @@ pub fn run(
     let AggregatorPhase::Epoch(epoch) = phase else {
         return Err(trial_error("the key agreement state is missing"));
     };
-    let facts = epoch.facts().cloned().ok_or_else(|| trial_error("keys were not agreed on"))?;
+    let facts = epoch.facts().cloned().ok_or_else(|| trial_error("key agreement failed"))?;
     let key_agreement = started.elapsed().as_secs_f64();
 
     on_status("running the round");

@@ -112,7 +112,7 @@ impl Tables {
         let LabelValues::Classes(classes) = &spec.label.values else { return Ok(Vec::new()) };
         let absent = (0..).zip(classes).filter(|(class, _)| !present.contains(class));
         let absent = join_truncated(absent.map(|(_, name)| format!("{name:?}")), ", ");
-        let warning = format!("{column}: no row with {absent}, which the model then never learns");
+        let warning = format!("{column}: no row with {absent}, and the model cannot learn a class without rows");
         Ok(if absent.is_empty() { Vec::new() } else { vec![warning] })
     }
 
@@ -134,7 +134,7 @@ impl Tables {
             let (listed, unlisted) =
                 all.fold((0, 0), |(a, b), list| (a + list.listed, b + list.unlisted));
             if listed == 0 && unlisted > 0 {
-                let problem = "no cell of any agency is one of the values that the job lists";
+                let problem = "no agency's data contains any of the categories that the job lists";
                 return Err(self.no_match_error(data, column, problem));
             }
             for (agency, data) in &self.silos {
@@ -190,7 +190,7 @@ impl Tables {
             }
             if count > 0 {
                 warnings.push(format!(
-                    "{}: {:.0} % of {column} is below {min} or above {max} and counts as that bound; a code for missing \
+                    "{}: {:.0} % of {column} is below {min} or above {max} and is clamped to that bound; a code for missing \
                      values belongs in the scenario, as in tables.missing = [\"-99\"]",
                     join_truncated(agencies, ", "),
                     100.0 * count as f64 / cells as f64
@@ -227,7 +227,7 @@ impl Tables {
         match self.distinct_values(data, column) {
             Ok(cells) => {
                 let cells = join_truncated(cells.iter().map(|cell| format!("{cell:?}")), ", ");
-                SimulationError::Data(format!("column {column:?}: {problem}; there are {cells}"))
+                SimulationError::Data(format!("column {column:?}: {problem}; values found: {cells}"))
             }
             Err(error) => error,
         }
@@ -299,13 +299,13 @@ mod tests {
         };
         let label_with_positive = |positive: &str| LabelSpec::one_versus_rest("y", positive);
         assert_eq!(check(label_with_positive("ja"), &["red", "blue"]), Ok(Vec::new()));
-        let problem = "data: column \"y\": no row is \"jaa\"; there are \"ja\", \"nein\"";
+        let problem = "data: column \"y\": no row is \"jaa\"; values found: \"ja\", \"nein\"";
         assert_eq!(check(label_with_positive("jaa"), &["red", "blue"]), Err(problem.to_owned()));
         let problem = check(label_with_positive("ja"), &["rot", "blau"]).unwrap_err();
-        assert!(problem.ends_with("the job lists; there are \"blue\", \"red\""), "{problem}");
+        assert!(problem.ends_with("the job lists; values found: \"blue\", \"red\""), "{problem}");
         let classes = LabelSpec::classes("y", ["ja", "nein", "unklar"]);
         let warnings = check(classes, &["red", "blue"]).unwrap();
-        assert!(warnings[0].starts_with("y: no row with \"unklar\", which"), "{warnings:?}");
+        assert!(warnings[0].starts_with("y: no row with \"unklar\", and the model"), "{warnings:?}");
     }
 
     #[test]

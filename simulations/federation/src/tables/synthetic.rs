@@ -123,7 +123,7 @@ impl Synthetic {
     pub fn check(&self, agencies_in_job: usize) -> Result<(), String> {
         if self.agencies != agencies_in_job {
             return Err(format!(
-                "synthetic.agencies: {} but the job names {agencies_in_job} agencies",
+                "synthetic.agencies: is {}, but the job names {agencies_in_job} agencies",
                 self.agencies
             ));
         }

@@ -140,7 +140,7 @@ fn class_of(label: &LabelSpec, text: &str) -> Result<u32, String> {
     match class {
         Some((class, _)) => Ok(class),
         None if accepts_any_negative && !text.trim().is_empty() => Ok(0),
-        None => Err(format!("{text:?} is none of the label's values ({})", classes.join(", "))),
+        None => Err(format!("{text:?} is not one of the label's values ({})", classes.join(", "))),
     }
 }
 

@@ -42,7 +42,7 @@ enum KindName {
 
 /// A cell value in the scenario file, written as a string or a number. `"1"` and `1` are equivalent.
 #[derive(Debug, Clone, Deserialize)]
-#[serde(untagged, expecting = "a text or a number")]
+#[serde(untagged, expecting = "a string or a number")]
 enum Value {
     Whole(i64),
     Number(f64),
@@ -126,7 +126,7 @@ impl AttackSection {
         ] {
             if is_given && !kinds.contains(&self.kind) {
                 return Err(format!(
-                    "attacks.{field}: has no meaning for this kind of attack: remove `{field}`"
+                    "attacks.{field}: does not apply to this kind of attack: remove `{field}`"
                 ));
             }
         }

@@ -224,7 +224,7 @@ impl<'a> Federation<'a> {
         let is_first_round = self.round_millis.is_empty();
         let mut on_progress = |count: usize| {
             if is_first_round {
-                on_status(&format!("agencies work on the first round: {count} of {}", tasks.len()));
+                on_status(&format!("agencies are computing the first round: {count} of {}", tasks.len()));
             }
         };
         let inputs = workers::AttemptInputs {
@@ -273,7 +273,7 @@ impl<'a> Federation<'a> {
         if !next.is_finite() {
             let round = self.state.completed;
             let text =
-                format!("round {round}: the model is not finite any more; lower the learning rate");
+                format!("round {round}: the model's parameters became NaN or infinite; lower the learning rate");
             return Err(SimulationError::Federation(text));
         }
         let sum = operation.pack(&operation.to_lanes(sum));

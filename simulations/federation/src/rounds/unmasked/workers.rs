@@ -193,7 +193,7 @@ pub fn load_tables(
         read.map_err(|e| SimulationError::Data(format!("{name}: {e}")))
     };
     let on_progress =
-        |count| on_status(&format!("agencies read their tables: {count} of {}", names.len()));
+        |count| on_status(&format!("agencies are reading their tables: {count} of {}", names.len()));
     parallel::map(parallel::cores(), names, read, on_progress).into_iter().collect()
 }
 

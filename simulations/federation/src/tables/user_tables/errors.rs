@@ -164,13 +164,13 @@ impl TableFile {
         let listed = names.iter().filter(|name| !name.is_empty()).take(MAX_LISTED_COLUMNS);
         let listed = listed.map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ");
         let more = if names.len() > MAX_LISTED_COLUMNS { " and others" } else { "" };
-        has_no_similar_name.then(|| format!("; there are {listed}{more}"))
+        has_no_similar_name.then(|| format!("; the columns are {listed}{more}"))
     }
 
     /// Quotes the rejected cell and describes its column's format.
     fn cell_hint(&self, line: u64, column: &str) -> Option<String> {
         let cell = self.cell(line, column)?;
-        let mut hint = format!("; it is {cell:?}");
+        let mut hint = format!("; the cell contains {cell:?}");
         let found = survey(self.open().ok()?.as_mut(), &self.mapping.missing()).ok()?;
         let is_this_column = |name: &String| column_key(name) == column_key(column);
         let column_format = found.column_formats.iter().find(|(name, _)| is_this_column(name));
