@@ -52,7 +52,7 @@ fn user_files_in_the_results_folder_are_never_overwritten() {
         let mut remaining =
             remaining.filter(|path| stderr.contains(path.file_name().unwrap().to_str().unwrap()));
         assert!(
-            stderr.contains("is your own file") && stderr.contains("another --out"),
+            stderr.contains("was not written by Tributary") && stderr.contains("another --out"),
             "{stderr}"
         );
         fs::remove_file(remaining.next().unwrap()).unwrap();

@@ -115,7 +115,7 @@ fn errors_name_the_agency_the_problem_and_the_remedy() {
     assert_fails(&[BY_ORIGIN], &["agency4", "no column \"delay\""]);
     assert_fails(
         &["SELECT MAX(delay) FROM flights"],
-        &["line 1, column 8: MAX shows a single record"],
+        &["line 1, column 8: MAX would reveal a single record"],
     );
     assert_fails(
         &["SELECT COUNT(*) FROM flight"],

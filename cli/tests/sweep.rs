@@ -168,7 +168,7 @@ fn a_label_that_no_row_has_is_refused() {
     std::fs::write(&job, text.replace(values, "positive = \"2\"")).unwrap();
     let problem = try_run(&file, &dir.path().join("out"), None).unwrap_err().to_string();
     assert!(problem.contains("4 of 4 cells failed"), "{problem}");
-    assert!(problem.contains("\"y\": no row is \"2\"; there are \"0\", \"1\""), "{problem}");
+    assert!(problem.contains("\"y\": no row is \"2\"; values found: \"0\", \"1\""), "{problem}");
 }
 
 /// A diverged multiclass model gets every prediction wrong, which must not be reported as an accuracy of 0 %.

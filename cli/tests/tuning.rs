@@ -114,7 +114,7 @@ fn local_base_model_is_fine_tuned_and_generates_text() {
         let stderr = String::from_utf8_lossy(&run.stderr);
         assert!(stderr.contains("the model after round 20: 24 of 24 test records"), "{stderr}");
         assert!(
-            !stderr.contains(", measured on") && !stderr.contains("the released model"),
+            !stderr.contains(", evaluated on") && !stderr.contains("the released model"),
             "{stderr}"
         );
         let summary: Value =
@@ -146,7 +146,7 @@ fn local_base_model_is_fine_tuned_and_generates_text() {
         folder,
         &["generate", "plain", "--ask", "kind=two", "--tokens", "12"],
     ));
-    let (tuned, base) = answer.split_once("the base alone:").unwrap();
+    let (tuned, base) = answer.split_once("the base model without fine-tuning:").unwrap();
     assert!(tuned.contains("note is always") && !base.contains("always"), "{answer}");
     let refused = simulate(folder, &["generate", "plain"]);
     let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
@@ -215,7 +215,7 @@ fn conversations_are_drafted_checked_and_tuned() {
     let loss = |point: &Value| point["test_log_loss"].as_f64().unwrap();
     assert!(loss(curve.last().unwrap()) < 0.9 * loss(&curve[0]), "{curve:?}");
     let answers = output_text(&simulate(folder, &["generate", "out", "--question", "kind"]));
-    let (tuned, base) = answers.split_once("the base alone:").unwrap();
+    let (tuned, base) = answers.split_once("the base model without fine-tuning:").unwrap();
     assert_ne!(tuned.trim(), base.trim());
     let card = fs::read_to_string(folder.join("out/model-card.md")).unwrap();
     assert!(card.contains("base model") && card.contains("licence of the base"), "{card}");

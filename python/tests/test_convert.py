@@ -188,7 +188,7 @@ class Converting(unittest.TestCase):
         bare.chmod(0o755)
         self.assertIn(f"`{bare} -m pip install pyreadstat`", self.refusal(path, python=bare))
         path.write_text("a,b\n1,2\n", encoding="utf-8")
-        self.assertIn("not a file of SAS, Stata or SPSS", self.refusal(path))
+        self.assertIn("not a SAS, Stata or SPSS file", self.refusal(path))
 
     def test_the_refusal_names_a_command_that_works(self):
         path = self.folder / "my visits.xpt"

@@ -227,7 +227,7 @@ class Simulations(unittest.TestCase):
         job = {**SCENARIO["job"], "data": {**SCENARIO["job"]["data"], "features": wide}}
         with contextlib.redirect_stderr(io.StringIO()) as told:
             tributary.simulate({**SCENARIO, "job": job}, progress=False, trainer="reference", no_comparisons=True)
-        self.assertIn("note: noise hides how far the values of x1, x2 spread", told.getvalue())
+        self.assertIn("note: noise dominates the estimated variance of x1, x2, so", told.getvalue())
 
     def test_mistakes_are_told_in_the_words_of_the_program(self):
         with self.assertRaisesRegex(tributary.SimulationError, "unknown field `sede`, did you mean `seed`?"):

@@ -92,7 +92,7 @@ class Sweeps(unittest.TestCase):
             sweep = tributary.sweep(SCENARIO, out, seeds=1, vary=vary, progress=False, trainer="reference")
             self.assertEqual(list(sweep.table["target"]), [8] * 4)
             self.assertEqual(sweep.table.pivot(index="clip_norm", columns="rounds", values="accuracy").shape, (2, 2))
-        self.assertRegex(said.getvalue(), "warning: .*-0.0005 is left out, the others are run: .*epsilon 0.0005 cannot be")
+        self.assertRegex(said.getvalue(), "warning: skipping .*-0.0005, running the other cells: .*epsilon 0.0005 cannot be")
 
     def test_a_failure_leads_to_the_runs_that_have_not_failed(self):
         # Through so many layers a step of this size makes numbers that no computer holds.

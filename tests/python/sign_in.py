@@ -210,7 +210,7 @@ class Walk:
         assert command.wait(SOON) == 1 and "denied" in office.log("connect")
         assert not (office.folder / "other").exists()
         succeeded, said = office.call(*office.guide("tributary connect", identity="by-token"))
-        assert not succeeded and "holds an identity from a token" in said, said
+        assert not succeeded and "holds an identity that was created with a token" in said, said
 
     def nothing_makes_it_last_longer(self) -> None:
         office = self.office
@@ -279,7 +279,7 @@ class Walk:
         assert name_in(self.sign_in("2")).startswith("auditor/ada-")
         office.people["2"]["groups"] = []
         office.tell_provider()
-        self.stays_out(self.sign_in("2"), "names no groups")
+        self.stays_out(self.sign_in("2"), "lists no groups")
         assert re.search(r" ended .*subject 2 ", office.agg("role", "list"))
 
     def the_settings_for_login_gov_work(self) -> None:

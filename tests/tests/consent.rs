@@ -102,7 +102,7 @@ fn check_job_ended_while_offline(federation: &mut Federation) {
     south.serve();
     eventually("the request is closed", SHORT_TIMEOUT, || {
         let open = south.call(&["requests", "list"]).ok();
-        if open.contains("no job waits") { Ok(()) } else { Err(open) }
+        if open.contains("no job is waiting") { Ok(()) } else { Err(open) }
     });
 }
 

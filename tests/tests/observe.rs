@@ -275,7 +275,7 @@ fn pending_approval_is_counted_and_runs_the_on_request_hook_once() {
     let status = federation.nodes[0].call(&["status"]).ok();
     let job_label = format!("toy ({})", &hash[..12]);
     assert!(status.contains(&job_label), "{status}");
-    assert!(status.contains("waits: not-approved: waits for jane"), "{status}");
+    assert!(status.contains("waiting: not-approved: awaiting approval by jane"), "{status}");
     let deadline = Instant::now() + SHORT_TIMEOUT;
     while !hook_output.exists() {
         assert!(Instant::now() < deadline, "the on_request hook did not run");
@@ -286,7 +286,7 @@ fn pending_approval_is_counted_and_runs_the_on_request_hook_once() {
     federation.nodes[0].process().wait_for_log("on_request: /bin/sh was run", SHORT_TIMEOUT);
     assert_eq!(federation.nodes[0].terminate(), Some(0));
     federation.nodes[0].serve();
-    federation.nodes[0].process().wait_for_log("toy waits: not-approved", SHORT_TIMEOUT);
+    federation.nodes[0].process().wait_for_log("toy is deferred: not-approved", SHORT_TIMEOUT);
     let key = key.to_str().unwrap();
     let approve = ["requests", "approve", hash.as_str(), "--key", key, "--expires", "1d"];
     federation.nodes[0].call(&approve).ok();

@@ -118,7 +118,7 @@ fn start_failures_report_their_cause() {
     let missing = process(&wrapper_script(folder.path(), "exit 127")).ensure_running().unwrap_err();
     assert!(missing.contains("libtorch") && missing.contains("pip install"), "{missing}");
     let other = process(&wrapper_script(folder.path(), "exit 3")).ensure_running().unwrap_err();
-    assert!(other.contains("ended with status 3"), "{other}");
+    assert!(other.contains("exited with status 3"), "{other}");
     let direct_run = Command::new(PROGRAM).output().unwrap();
     let stderr = String::from_utf8_lossy(&direct_run.stderr).into_owned();
     assert!(

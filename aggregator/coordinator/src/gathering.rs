@@ -256,7 +256,7 @@ mod tests {
         };
         let waiting = gathering_with(5_000_000, 8);
         assert_eq!(waiting.outdated(), ["a0"]);
-        assert!(waiting.outdated_consequence().contains("no room"));
+        assert!(waiting.outdated_consequence().contains("cannot represent the counts"));
         assert!(
             gathering_with(5_000_000, 9).outdated().is_empty()
                 && gathering_with(1000, 3).outdated().is_empty()

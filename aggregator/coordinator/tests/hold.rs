@@ -30,7 +30,7 @@ fn hold_lets_the_attempt_finish_and_postpones_the_next() {
     }
     assert_eq!((f.coordinator.readiness(), &f.finished), (TurnReadiness::Ready, &None));
     let step = f.coordinator.progress().step;
-    assert!(step.contains("waits for its turn"), "{step}");
+    assert!(step.contains("waiting for its turn"), "{step}");
     f.release_hold();
     assert!(!f.coordinator.is_idle(), "the next attempt must start immediately");
     f.run(ALL_EVENTS);

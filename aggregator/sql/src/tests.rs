@@ -284,7 +284,7 @@ fn unsupported_sql_is_refused_with_a_remedy() {
     for (text, expected) in [
         (
             "SELECT origin, MAX(dep_delay) FROM f GROUP BY 1",
-            "line 1, column 16: MAX shows a single record. Use PERCENTILE_CONT(0.99) WITHIN GROUP (ORDER BY dep_delay)",
+            "line 1, column 16: MAX would reveal a single record. Use PERCENTILE_CONT(0.99) WITHIN GROUP (ORDER BY dep_delay)",
         ),
         (
             "SELECT COUNT(*)\nFROM f\nJOIN g ON f.a = g.a",
@@ -310,7 +310,7 @@ fn unsupported_sql_is_refused_with_a_remedy() {
         ("SELECT COUNT(*) FROM f WHERE day = '2014-02-01'", "between 2013-01-01 and 2013-12-31"),
         ("SELECT COUNT(*) FROM f WHERE day = 2013", "EXTRACT(YEAR FROM day)"),
         ("SELECT COUNT(*) FROM f WHERE day = '02/03/2013'", "write '2013-01-31'"),
-        ("SELECT COUNT(*) FROM f WHERE day < '2013-02-09 12:00'", "has no times"),
+        ("SELECT COUNT(*) FROM f WHERE day < '2013-02-09 12:00'", "has no time of day"),
         (
             "SELECT COUNT(*) FROM f WHERE landed < '2013-02-09 12:00+01'",
             "each agency's local time zone",
@@ -347,7 +347,7 @@ fn unsupported_sql_is_refused_with_a_remedy() {
         ("SELECT SUM(DISTINCT dep_delay) FROM f", "SUM(DISTINCT ...)"),
         ("SELECT COUNT(*) FROM (SELECT * FROM f)", "run two separate queries"),
         ("SELECT COUNT(*) FROM f WHERE distance > (SELECT 1)", "run two separate queries"),
-        ("SELECT COUNT(*) FROM f UNION SELECT 1 FROM f", "UNION: run the queries"),
+        ("SELECT COUNT(*) FROM f UNION SELECT 1 FROM f", "UNION is not supported: run the queries"),
         ("WITH a AS (SELECT 1) SELECT COUNT(*) FROM a", "line 1, column 1: WITH"),
         ("SELECT SUM(dep_delay) OVER () FROM f", "Use GROUP BY"),
         (
@@ -374,16 +374,16 @@ fn unsupported_sql_is_refused_with_a_remedy() {
         ("SELECT COUNT(*) FROM f WHERE COUNT(*) > 5", "conditions on groups go into HAVING"),
         ("SELECT COUNT(*) FROM f HAVING origin", "conditions on rows go into WHERE"),
         ("SELECT dep_delay, COUNT(*) FROM f GROUP BY 1", "use FLOOR(dep_delay / 20) * 20"),
-        ("SELECT FLOOR(distance), COUNT(*) FROM f GROUP BY 1", "make them wider"),
-        ("SELECT tail, COUNT(*) FROM f GROUP BY tail", "too many for groups"),
-        ("SELECT COUNT(*) FROM f GROUP BY 2", "GROUP BY 2: no column"),
+        ("SELECT FLOOR(distance), COUNT(*) FROM f GROUP BY 1", "use a larger bin width"),
+        ("SELECT tail, COUNT(*) FROM f GROUP BY tail", "cannot be used in GROUP BY"),
+        ("SELECT COUNT(*) FROM f GROUP BY 2", "GROUP BY 2: the select list has no groupable column"),
         ("SELECT COUNT(*) FROM f ORDER BY 2", "give a position from 1 to 1"),
         ("SELECT COUNT(*) FROM f LIMIT 1.5", "whole number"),
         ("SELECT COUNT(*) AS n, SUM(distance) AS n_low FROM f", "two columns are called"),
-        ("SELECT MEDIAN(dep_delay, 1) FROM f", "MEDIAN has 1 argument"),
+        ("SELECT MEDIAN(dep_delay, 1) FROM f", "MEDIAN takes 1 argument"),
         ("SELECT PERCENTILE_CONT(90) WITHIN GROUP (ORDER BY distance) FROM f", "between 0 and 1"),
         ("SELECT CORR(distance, distance) FROM f", "two different columns"),
-        ("SELECT ROUND(AVG(distance), 1) FROM f", "ROUND: leave it out"),
+        ("SELECT ROUND(AVG(distance), 1) FROM f", "ROUND is not supported: remove it"),
         ("SELECT COUNT(*)::INT FROM f", "conversions"),
         ("SELECT COUNT(*) % 2 FROM f", "use +, -, * or /"),
         ("SELECT FROBNICATE(distance) FROM f", "there is no function FROBNICATE"),

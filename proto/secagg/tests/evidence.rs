@@ -211,7 +211,7 @@ fn revealing_an_altered_own_share_convicts_the_dealer() {
     let shares = shares.signed_by(&cluster.identities[2]);
     assert_inconclusive(&cluster, &claim(shares), "all messages follow the protocol");
     let NodeMessage::UnmaskShares(others) = tap.sent_by(1, Kind::UnmaskShares) else { panic!() };
-    let expected_text = "the messages are not of one node in one context";
+    let expected_text = "the messages differ in sender or context";
     assert_inconclusive(&cluster, &claim(others), expected_text);
     let in_other_context =
         tributary_secagg::messages::UnmaskShares { context: Digest::ZERO, ..honest };
@@ -433,7 +433,7 @@ fn messages_of_different_nodes_kinds_or_contexts_are_inconclusive() {
     };
     assert_inconclusive(&cluster, &evidence, "the holder did not accept this relay");
     let evidence = Evidence::BadOwnShare { commit: commit.clone(), shares: shares.clone() };
-    assert_inconclusive(&cluster, &evidence, "not of one node in one context");
+    assert_inconclusive(&cluster, &evidence, "differ in sender or context");
     let evidence = Evidence::BadDealing { commit: commit.clone(), shares: vec![shares; 4] };
     assert_inconclusive(&cluster, &evidence, "a holder has no share of this dealer");
     let relay = next.frame_to_node(2, Kind::ShareRelay);

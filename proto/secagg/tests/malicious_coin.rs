@@ -53,7 +53,7 @@ fn all_parties_derive_the_same_graph_from_the_coins() {
 
 #[test]
 fn node_rejects_an_incomplete_coin_list() {
-    let expected_text = "sent other coins than those of the nodes in the epoch";
+    let expected_text = "sent graph randomness for a set of nodes that differs from the epoch's members";
     assert_blames(
         deliver_altered_peers(|peers| peers.coins.truncate(15)),
         AGGREGATOR,
@@ -70,7 +70,7 @@ fn node_rejects_an_incomplete_coin_list() {
 
 #[test]
 fn node_rejects_a_coin_that_contradicts_its_commitment() {
-    let expected_text = "passed on a coin of node 4 that does not open its commitment";
+    let expected_text = "relayed graph randomness of node 4 that does not match its commitment";
     assert_blames(
         deliver_altered_peers(|peers| peers.coins[4].1[0] ^= 1),
         AGGREGATOR,
@@ -126,7 +126,7 @@ fn inconsistent_hello_lists_are_detected() {
         coins.push((NodeIndex(node), reveal.coin));
     }
     let peers = EpochPeers { context: list.context, coins, keys: Vec::new() };
-    let expected_text = "sent other coins than those of the nodes in the epoch";
+    let expected_text = "sent graph randomness for a set of nodes that differs from the epoch's members";
     assert_blames(state.on_peers(peers), AGGREGATOR, expected_text);
 }
 
@@ -136,14 +136,14 @@ fn aggregator_rejects_early_invalid_or_copied_coins() {
     let (one, party) = (NodeIndex(1), Party::Node(NodeIndex(1)));
     let context = setup.start.context;
     let early = EpochReveal { context, roll: context, coin: [1; 32] };
-    let expected_text = "revealed its coin before it received the other nodes' commitments";
+    let expected_text = "revealed its graph randomness before it received the other nodes' commitments";
     assert_blames(setup.server.handle(one, early.into()), party, expected_text);
     let list = setup.collect_hellos();
     let (_, reveal) = setup.deliver_hellos(1, &list).unwrap();
     let Some(NodeMessage::EpochReveal(honest)) = reveal else { panic!("expected a coin") };
     assert_eq!(coin_commitment(&context, one, &honest.coin), list.hellos[1].coin);
     let wrong = EpochReveal { coin: [1; 32], ..honest.clone() };
-    let expected_text = "a coin that does not open its commitment";
+    let expected_text = "graph randomness that does not match its commitment";
     assert_blames(setup.server.handle(one, wrong.into()), party, expected_text);
     // Another node's coin does not open the sender's commitment either.
     let two = NodeIndex(2);
@@ -231,7 +231,7 @@ fn epoch_aborts_after_the_maximum_number_of_restarts() {
     let Abort { reason, blamed, .. } = abort;
     assert_eq!(*reason, AbortReason::CoinNotOpened);
     assert_eq!(*blamed, NodeSet::from_nodes(16, [1, 2, 3, 4].map(NodeIndex)));
-    assert!(abort.to_string().contains("to blame: node 1, 2, 3, 4"), "{abort}");
+    assert!(abort.to_string().contains("caused by node 1, 2, 3, 4"), "{abort}");
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn malformed_or_unsigned_commit_evicts_its_sender() {
         commit.signature[5] ^= 1;
         vec![commit.into()]
     });
-    assert_cheater_evicted(unsigned, "sent a RoundCommit with a bad signature", false);
+    assert_cheater_evicted(unsigned, "sent a message of type RoundCommit with a bad signature", false);
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn wrong_edge_tags_evict_the_liar_or_both_peers() {
 #[track_caller]
 fn assert_pair_evicted((outcome, vectors): Round) -> Outcome {
     let expected_text =
-        |node| format!("shares between it and node {node} were refused by one of them");
+        |node| format!("shares between it and node {node} were refused by their recipient");
     let expected = BTreeMap::from([(NodeIndex(1), expected_text(2)), (CHEATER, expected_text(1))]);
     assert_eq!(outcome.evicted, expected);
     assert!(outcome.evidence.is_empty(), "a dispute yields no evidence");
@@ -207,12 +207,12 @@ fn bad_parcels_to_many_name_the_dealer_although_the_attempt_ends() {
     let outcome = run(&mut cluster, &view, &vectors, script);
     let abort = outcome.aborted.as_ref().unwrap();
     assert_eq!(abort.reason, AbortReason::TooFewReady);
-    let expected_text = "shares between it and node 0, 1, 3 were refused by one of them".to_owned();
+    let expected_text = "shares between it and node 0, 1, 3 were refused by their recipient".to_owned();
     assert_eq!(outcome.evicted, BTreeMap::from([(CHEATER, expected_text)]));
     // The complaints were sent before their nodes stopped.
     assert_eq!(outcome.complaints.len(), 3);
     for complainant in [0, 1, 3].map(NodeIndex) {
-        let expected_text = "cannot use the shares of nodes 2, too many to go on";
+        let expected_text = "cannot use the shares of nodes 2, and too few nodes remain to continue";
         assert_disputes::<()>(Err(outcome.faults[&complainant].clone()), 2, expected_text);
         assert_eq!(outcome.nodes[&complainant].phase(), NodePhase::Faulted);
     }
@@ -329,7 +329,7 @@ fn invalid_complaint_evicts_its_sender() {
         let complaint = Complaint { context: message.context(), against, signature: [0; 64] };
         vec![complaint.signed_by(&six_node_cluster().identities[3]).into(), message]
     });
-    assert_cheater_evicted(in_anothers_name, "sent a Complaint with a bad signature", false);
+    assert_cheater_evicted(in_anothers_name, "sent a message of type Complaint with a bad signature", false);
     let early = cheat(Kind::RoundCommit, |identity, message| {
         let against = set_of_six(&[1]);
         let complaint = Complaint { context: message.context(), against, signature: [0; 64] };
@@ -337,7 +337,7 @@ fn invalid_complaint_evicts_its_sender() {
     });
     assert_cheater_evicted(
         early,
-        "sent a Complaint while the round was waiting for commitments",
+        "sent a message of type Complaint while the round was waiting for commitments",
         false,
     );
 }
@@ -401,5 +401,5 @@ fn assert_dealer_blamed(outcome: &Outcome, expected_text: &str) {
     assert_eq!(abort.reason, AbortReason::BadSharing);
     assert_eq!(abort.blamed, set_of_six(&[2]));
     assert!(outcome.evicted[&CHEATER].contains(expected_text), "{outcome:?}");
-    assert!(abort.to_string().contains("to blame: node 2"), "{abort}");
+    assert!(abort.to_string().contains("caused by node 2"), "{abort}");
 }

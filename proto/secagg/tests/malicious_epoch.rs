@@ -228,7 +228,7 @@ fn node_rejects_an_epoch_with_too_few_confirmed_peers() {
             kems.parcels[at] = parcel;
         }
     });
-    assert_disputes(result, 1, "reaches 2 nodes, fewer than 3; not confirmed: 1, 3");
+    assert_disputes(result, 1, "only 2 of the required 3 nodes; unconfirmed peers: 1, 3");
 }
 
 // ---- the peers' keys
@@ -281,7 +281,7 @@ fn node_rejects_substituted_peer_keys() {
 /// transcript hash.
 #[test]
 fn node_rejects_coins_in_the_complete_graph() {
-    let expected_text = "sent coins where the graph needs none";
+    let expected_text = "sent graph randomness, which a complete graph does not use";
     assert_blames(
         deliver_altered_peers(|peers| peers.coins.push((NodeIndex(0), [7; 32]))),
         AGGREGATOR,
@@ -338,11 +338,11 @@ fn node_rejects_tampered_encapsulations() {
     let result = deliver_altered_kems(|kems, _| kems.parcels[0].from = NodeIndex(0));
     assert_blames(result, AGGREGATOR, "node 0, which is not a peer");
     let result = deliver_altered_kems(|kems, _| kems.transcript.0[0] ^= 1);
-    assert_blames(result, AGGREGATOR, "other epoch keys than it showed");
+    assert_blames(result, AGGREGATOR, "different epoch keys to this node");
     let result = deliver_altered_kems(|kems, _| kems.context.0[0] ^= 1);
     assert_blames(result, AGGREGATOR, "another epoch");
     let result = deliver_altered_kems(|kems, _| kems.parcels.truncate(1));
-    assert_blames(result, AGGREGATOR, "reaches 2 nodes, fewer than 3");
+    assert_blames(result, AGGREGATOR, "only 2 of the required 3 nodes");
     let (epoch, done) = deliver_altered_kems(|kems, _| kems.parcels.truncate(2)).unwrap();
     assert_eq!(epoch.keyed_peers(), NodeSet::from_nodes(4, [1, 2].map(NodeIndex)));
     assert!(done.without.is_empty(), "a missing encapsulation is not a failed confirmation");

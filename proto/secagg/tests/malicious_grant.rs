@@ -28,7 +28,7 @@ fn node_rejects_a_grant_with_too_few_or_uncommitted_nodes() {
         let ServerMessage::UploadGrant(grant) = message else { unreachable!() };
         vec![UploadGrant { granted: NodeSet::full(5), ..grant }.signed_by(aggregator).into()]
     });
-    assert_refused(&outcome, "include nodes (4) outside the previous phase's set");
+    assert_refused(&outcome, "includes nodes (4) outside the previous phase's set");
 }
 
 /// If the aggregator ignores a complaint, the node rejects the grant that includes the accused dealer (the sender of
@@ -59,7 +59,7 @@ fn node_rejects_a_grant_that_includes_an_accused_dealer() {
     );
     assert_refused(
         &outcome,
-        "named granted nodes that include nodes (2) outside the previous phase's set",
+        "sent a set of granted nodes that includes nodes (2) outside the previous phase's set",
     );
     assert!(!outcome.charged.contains_key(&VICTIM));
 }
@@ -120,7 +120,7 @@ fn node_rejects_an_upload_turn_that_skips_chunks() {
     let (mut outcome, message) = run_until(&mut cluster, Kind::SurvivorManifest);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     let turn = UploadTurn { context: message.context(), first_chunk: 2 };
-    assert_blames(node.handle(turn.into()), Party::Aggregator, "asked for chunk 2 of 1");
+    assert_blames(node.handle(turn.into()), Party::Aggregator, "asked for chunk 2, but the upload's chunk count is 1");
 }
 
 /// The node reconnects while its charge is being persisted, and the aggregator repeats the turn. This is not a
@@ -144,7 +144,7 @@ fn node_rejects_an_upload_turn_before_the_grant() {
     let (mut outcome, grant) = run_until(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     let turn = UploadTurn { context: grant.context(), first_chunk: 0 };
-    let expected_text = "sent a UploadTurn while this node was waiting for permission";
+    let expected_text = "sent a message of type UploadTurn while this node was waiting for permission";
     assert_blames(node.handle(turn.into()), Party::Aggregator, expected_text);
 }
 
@@ -238,7 +238,7 @@ fn late_upload_turns_and_sum_chunks_are_ignored() {
         data: vec![0; 12].into(),
     };
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
-    let expected_text = "sent a SumChunk while this node was waiting for the list of survivors";
+    let expected_text = "sent a message of type SumChunk while this node was waiting for the list of survivors";
     assert_blames(node.handle(chunk.into()), Party::Aggregator, expected_text);
 }
 
@@ -277,7 +277,7 @@ fn node_rejects_a_message_of_another_context_or_phase() {
         let ServerMessage::UploadGrant(grant) = message else { unreachable!() };
         vec![UploadGrant { context: Digest::ZERO, ..grant }.signed_by(aggregator).into()]
     });
-    assert_refused(&outcome, "of another context");
+    assert_refused(&outcome, "for another context");
     let outcome = attack(Kind::UploadGrant, |_, message| {
         let context = message.context();
         let quorum = SurvivorQc {

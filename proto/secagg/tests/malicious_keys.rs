@@ -137,7 +137,7 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
     assert_blames(
         setup.server.handle(NodeIndex(1), other.into()),
         one,
-        "other epoch keys than it signed",
+        "epoch keys that differ from those it signed",
     );
     let small_order_key =
         resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.x25519 = [0; 32]));
@@ -198,10 +198,10 @@ fn the_aggregator_refuses_bad_encapsulations_and_goes_on() {
         assert_blames(setup.server.handle(zero, kem.into()), Party::Node(zero), expected_text);
     };
     assert_rejected(&|kem| kem.parcels[0].ciphertext[0] ^= 1, "bad signature");
-    assert_rejected(&|kem| drop(kem.parcels.pop()), "for other nodes than its peers");
-    assert_rejected(&|kem| kem.parcels.swap(0, 1), "for other nodes than its peers");
+    assert_rejected(&|kem| drop(kem.parcels.pop()), "for a set of nodes that differs from its peers");
+    assert_rejected(&|kem| kem.parcels.swap(0, 1), "for a set of nodes that differs from its peers");
     assert_rejected(&|kem| kem.transcript.0[0] ^= 1, "under another transcript");
-    assert_rejected(&|kem| *kem = kems[1].clone(), "for other nodes than its peers");
+    assert_rejected(&|kem| *kem = kems[1].clone(), "for a set of nodes that differs from its peers");
     assert_rejected(&|kem| kem.parcels[1].from = NodeIndex(1), "bad signature");
     // The first message is accepted, and a different second one is rejected.
     assert!(setup.server.handle(zero, kems[0].clone().into()).unwrap().is_empty());
@@ -241,7 +241,7 @@ fn aggregator_rejects_forged_or_conflicting_confirmations() {
     let mut second = dones[1].clone();
     second.without.insert(NodeIndex(3));
     let second = second.signed_by(&setup.identities[1]);
-    assert_blames(setup.server.handle(one, second.into()), party, "two different ways");
+    assert_blames(setup.server.handle(one, second.into()), party, "two different key confirmations");
     for node in [0u16, 2, 3] {
         let done = dones[usize::from(node)].clone();
         setup.server.handle(NodeIndex(node), done.into()).unwrap();
@@ -255,10 +255,10 @@ fn aggregator_rejects_epoch_messages_of_the_wrong_phase() {
     let zero = NodeIndex(0);
     let context = setup.start.context;
     let kem = EpochKem { context, transcript: context, parcels: Vec::new() };
-    let expected_text = "before it was shown any keys";
+    let expected_text = "before it received any epoch keys";
     assert_blames(setup.server.handle(zero, kem.into()), Party::Node(zero), expected_text);
     let ready = tributary_secagg::messages::Ready { context, relay: context, signature: [0; 64] };
-    let expected_text = "sent a Ready in an epoch";
+    let expected_text = "sent a message of type Ready during key epoch setup";
     assert_blames(setup.server.handle(zero, ready.into()), Party::Node(zero), expected_text);
     assert_eq!(setup.server.waiting_for().len(), 4);
     // A duplicate hello after the hello list was sent has no effect.

@@ -35,7 +35,7 @@ fn invalid_acknowledgement_evicts_its_sender() {
         ack.tags.clear();
         vec![ack.into()]
     });
-    assert_cheater_evicted(no_tags, "for other nodes", true);
+    assert_cheater_evicted(no_tags, "differs from its surviving peers", true);
     let conflicting = cheat(Kind::SurvivorAck, |identity, message| {
         let NodeMessage::SurvivorAck(mut other) = message.clone() else { unreachable!() };
         other.manifest = Digest::ZERO;
@@ -94,7 +94,7 @@ fn altered_share_evicts_its_holder_and_is_not_used() {
 
 #[test]
 fn share_list_must_match_the_survivor_manifest() {
-    let expected_text = "other nodes than the manifest asks for";
+    let expected_text = "differs from the set that the survivor manifest requires";
     let no_dropouts = BTreeMap::new;
     assert_cheater_evicted(
         run_with_altered_shares(no_dropouts(), |shares| shares.self_shares.truncate(5)),
@@ -126,7 +126,7 @@ fn shares_signed_by_another_node_evict_the_sender() {
         let NodeMessage::UnmaskShares(shares) = message else { unreachable!() };
         vec![shares.signed_by(&six_node_cluster().identities[3]).into()]
     });
-    assert_cheater_evicted(other, "sent a UnmaskShares with a bad signature", true);
+    assert_cheater_evicted(other, "sent a message of type UnmaskShares with a bad signature", true);
 }
 
 #[test]
@@ -147,13 +147,13 @@ fn attesting_a_different_state_or_sum_evicts_the_node() {
         ack.state_hash = Digest::ZERO;
         vec![ack.signed_by(identity).into()]
     });
-    assert_cheater_evicted(other, "arrived at state", true);
+    assert_cheater_evicted(other, "computed state", true);
     let other = cheat(Kind::ResultAck, |identity, message| {
         let NodeMessage::ResultAck(mut ack) = message else { unreachable!() };
         ack.sum_root = Digest::ZERO;
         vec![ack.signed_by(identity).into()]
     });
-    assert_cheater_evicted(other, "signed another sum or other survivors", true);
+    assert_cheater_evicted(other, "signed a sum or survivor set that differs", true);
 }
 
 // Message order, duplicates and unknown senders.
@@ -209,7 +209,7 @@ fn message_of_the_wrong_phase_evicts_its_sender() {
     });
     assert_cheater_evicted(
         early,
-        "sent a MaskedDone while the round was waiting for vectors",
+        "sent a message of type MaskedDone while the round was waiting for vectors",
         false,
     );
     let shares = cheat(Kind::SurvivorAck, |identity, message| {
@@ -223,7 +223,7 @@ fn message_of_the_wrong_phase_evicts_its_sender() {
     });
     assert_cheater_evicted(
         shares,
-        "sent a UnmaskShares while the round was waiting for signatures",
+        "sent a message of type UnmaskShares while the round was waiting for signatures",
         true,
     );
     // The node sends an epoch setup message with this round's context.
@@ -232,7 +232,7 @@ fn message_of_the_wrong_phase_evicts_its_sender() {
         let coin = [0; 32];
         vec![tributary_secagg::messages::EpochReveal { context, roll: context, coin }.into()]
     });
-    assert_cheater_evicted(epoch, "sent a EpochReveal within a round", false);
+    assert_cheater_evicted(epoch, "sent a message of type EpochReveal during a round", false);
 }
 
 #[test]
@@ -241,12 +241,12 @@ fn message_signed_by_another_node_evicts_the_sender() {
         let NodeMessage::Ready(ready) = message else { unreachable!() };
         vec![ready.signed_by(&six_node_cluster().identities[3]).into()]
     });
-    assert_cheater_evicted(ready, "sent a Ready with a bad signature", false);
+    assert_cheater_evicted(ready, "sent a message of type Ready with a bad signature", false);
     let done = cheat(Kind::MaskedDone, |_, message| {
         let NodeMessage::MaskedDone(done) = message else { unreachable!() };
         vec![done.signed_by(&six_node_cluster().identities[3]).into()]
     });
-    assert_cheater_evicted(done, "sent a MaskedDone with a bad signature", false);
+    assert_cheater_evicted(done, "sent a message of type MaskedDone with a bad signature", false);
 }
 
 #[test]
@@ -327,7 +327,7 @@ fn uninvited_and_stale_messages_leave_the_round_unchanged() {
     let NodeMessage::RoundCommit(mut stale) = commit.clone() else { unreachable!() };
     stale.context = Digest::ZERO;
     let fault = server.handle(node, stale.into()).unwrap_err();
-    assert!(matches!(&fault, Fault::Stale { what, .. } if what.contains("of another context")));
+    assert!(matches!(&fault, Fault::Stale { what, .. } if what.contains("for another context")));
     assert_eq!(server.waiting_for(), before);
     // A node submits another node's commit as its own.
     let out = server.handle(NodeIndex(1), commit.clone()).unwrap();

@@ -72,7 +72,7 @@ fn certificate_exposes_a_different_sum_sent_to_one_node() {
     assert!(quorum.signatures.iter().all(|(node, _)| *node != VICTIM));
     let victim = outcome.nodes.get_mut(&VICTIM).unwrap();
     let fault = victim.handle(quorum.into()).unwrap_err();
-    assert!(fault.to_string().contains("sent this node another sum"), "{fault}");
+    assert!(fault.to_string().contains("sent this node a sum (root"), "{fault}");
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn invalid_result_certificates_are_rejected() {
             .collect(),
         ..quorum.clone()
     };
-    let expected_text = "5 signatures where 4 make a quorum";
+    let expected_text = "5 signatures exceed the quorum size of 4";
     assert_blames(signed_by_all.verify(roster), Party::Aggregator, expected_text);
     assert_eq!(signed_by_all.digest(), quorum.digest());
     // The certificate's digest does not depend on which quorum of nodes signed it.
@@ -104,7 +104,7 @@ fn invalid_result_certificates_are_rejected() {
         assert!(good.verify(roster).is_ok());
         assert_eq!(good.digest(), quorum.digest());
         good.signatures.remove(1);
-        let expected_text = "3 signatures are no quorum of 4";
+        let expected_text = "3 signatures are below the quorum of 4";
         assert_blames(good.verify(roster), Party::Aggregator, expected_text);
     }
     let good = quorum;
@@ -160,7 +160,7 @@ fn node_rejects_a_certificate_with_surplus_signatures() {
     });
     assert_refused(
         &outcome,
-        "presented a bad result certificate: 5 signatures where 4 make a quorum",
+        "presented a bad result certificate: 5 signatures exceed the quorum size of 4",
     );
 }
 

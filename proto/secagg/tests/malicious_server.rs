@@ -65,13 +65,13 @@ fn inconsistent_cohorts_give_incompatible_contexts() {
         vec![start.signed_by(key).into()]
     });
     // The victim has a different context, so its messages and those of the others are mutually invalid.
-    assert_refused(&outcome, "of another context");
+    assert_refused(&outcome, "for another context");
     assert!(!outcome.charged.contains_key(&VICTIM));
 }
 
 #[test]
 fn node_rejects_any_node_set_that_omits_it() {
-    let expected_text = "leave this node out";
+    let expected_text = "omits this node";
     assert_refused(&with_start(|start| start.cohort = nodes(&[1, 2, 3, 4])), expected_text);
     assert_refused(&with_relay(|relay| relay.committed = nodes(&[1, 2, 3, 4])), expected_text);
     let granted = with_grant(&[1, 2, 3, 4]);
@@ -213,7 +213,7 @@ fn node_stops_if_too_many_share_ciphertexts_are_invalid() {
     });
     let fault = &outcome.faults[&VICTIM];
     assert!(matches!(fault, Fault::Disputed { node: NodeIndex(1), .. }), "{fault}");
-    assert!(fault.to_string().contains("nodes 1, 2, too many to go on"), "{fault}");
+    assert!(fault.to_string().contains("nodes 1, 2, and too few nodes remain to continue"), "{fault}");
     assert_eq!(fault.suspects(), [Party::Node(NodeIndex(1)), Party::Aggregator]);
     assert_eq!(fault.blamed(), None);
     assert!(!outcome.charged.contains_key(&VICTIM));
@@ -270,7 +270,7 @@ fn node_rejects_shares_replayed_from_an_earlier_attempt() {
         })),
         ..common::Script::default()
     };
-    assert_refused(&run(&mut cluster, &view, &vectors, script), "of another context");
+    assert_refused(&run(&mut cluster, &view, &vectors, script), "for another context");
 }
 
 /// Every node signs the context, but exactly a quorum of the signatures is relayed. A longer certificate is rejected
@@ -284,7 +284,7 @@ fn context_certificate_with_surplus_signers_is_rejected() {
         let statement = tributary_secagg::messages::quorum_statement(&relay.context);
         relay.quorum.push((NodeIndex(4), identity.sign(&statement.0)));
     });
-    assert_refused(&outcome, "5 signatures where 4 make a quorum");
+    assert_refused(&outcome, "5 signatures exceed the quorum size of 4");
     assert!(!outcome.charged.contains_key(&VICTIM));
 }
 
@@ -292,7 +292,7 @@ fn context_certificate_with_surplus_signers_is_rejected() {
 fn context_certificate_with_invalid_signers_is_rejected() {
     assert_refused(
         &with_relay(|relay| relay.quorum.truncate(3)),
-        "3 signatures are no quorum of 4",
+        "3 signatures are below the quorum of 4",
     );
     assert_refused(&with_relay(|relay| relay.quorum[1] = relay.quorum[0]), "counted twice");
     assert_refused(&with_relay(|relay| relay.quorum.swap(0, 1)), "counted twice or out of order");

@@ -35,7 +35,7 @@ fn few_holders(cluster: &Cluster) -> NodeSet {
 #[track_caller]
 fn assert_too_few_holders(outcome: &Outcome, name: &str) {
     let expected_text = format!(
-        "named {name} that include 7 holders of this node's shares, fewer than shamir_t = 8"
+        "sent a set of {name} that includes 7 holders of this node's shares, fewer than shamir_t = 8"
     );
     assert_refused(outcome, &expected_text);
 }
@@ -108,7 +108,7 @@ fn too_many_altered_ciphertexts_leave_too_few_holders() {
     });
     let fault = &outcome.faults[&VICTIM];
     let refused = NodeSet::from_nodes(16, dealers.iter().copied());
-    let expected_text = format!("the shares of nodes {refused}, too many to go on");
+    let expected_text = format!("the shares of nodes {refused}, and too few nodes remain to continue");
     assert!(fault.to_string().contains(&expected_text), "{fault}");
     assert_eq!(fault.suspects(), [Party::Node(dealers[0]), Party::Aggregator]);
 }

@@ -35,7 +35,7 @@ fn node_rejects_fewer_survivors_than_u_min() {
 fn node_rejects_a_survivor_set_that_omits_it() {
     assert_refused(
         &with_manifest(|m| restrict_survivors(m, nodes(&[1, 2, 3, 4]))),
-        "leave this node out",
+        "omits this node",
     );
 }
 
@@ -48,15 +48,15 @@ fn node_rejects_survivors_outside_the_granted_set() {
         manifest.roots.push(Digest::ZERO);
         vec![manifest.signed_by(aggregator).into()]
     });
-    assert_refused(&outcome, "include nodes (4) outside the previous phase's set");
+    assert_refused(&outcome, "includes nodes (4) outside the previous phase's set");
 }
 
 #[test]
 fn node_rejects_a_manifest_with_a_wrong_grant_or_roots() {
     // P2 is the protocol's name for the set of nodes that were granted an upload.
     assert_refused(&with_manifest(|m| m.granted_hash = Digest::ZERO), "different P2");
-    assert_refused(&with_manifest(|m| m.roots[0] = Digest::ZERO), "another root for this node");
-    assert_refused(&with_manifest(|m| m.roots.swap(0, 1)), "another root for this node");
+    assert_refused(&with_manifest(|m| m.roots[0] = Digest::ZERO), "the wrong root hash for this node");
+    assert_refused(&with_manifest(|m| m.roots.swap(0, 1)), "the wrong root hash for this node");
     assert_refused(&with_manifest(|m| m.roots.truncate(4)), "number of root hashes");
 }
 
@@ -150,7 +150,7 @@ fn node_without_a_manifest_reveals_no_shares() {
     // The victim rejects the quorum's signatures, because it has not received the manifest.
     let mut nodes = outcome.nodes;
     let quorum = tap.sent_to(1, Kind::SurvivorQc);
-    let expected_text = "sent a SurvivorQc while this node was waiting for the list of survivors";
+    let expected_text = "sent a message of type SurvivorQc while this node was waiting for the list of survivors";
     assert_blames(nodes.get_mut(&VICTIM).unwrap().handle(quorum), Party::Aggregator, expected_text);
 }
 
@@ -198,7 +198,7 @@ fn node_never_reveals_both_share_kinds_for_one_peer() {
 #[test]
 fn node_rejects_a_quorum_on_another_manifest() {
     let outcome = with_quorum(|quorum| quorum.manifest = hash("another manifest", &[]));
-    assert_refused(&outcome, "another manifest than the one this node signed");
+    assert_refused(&outcome, "a manifest other than the one this node signed");
 }
 
 #[test]
@@ -223,7 +223,7 @@ fn forged_signature_beyond_the_quorum_is_ignored() {
     assert_disputed(
         &outcome,
         1,
-        "without the wrong tags of nodes 1: the signature of node 4 is forged",
+        "after excluding nodes 1, whose acknowledgement tags are invalid: the signature of node 4 is forged",
     );
 }
 
@@ -255,7 +255,7 @@ fn node_rejects_a_quorum_with_too_few_signers_or_tags() {
         quorum.signatures.truncate(3);
         quorum.tags.truncate(2);
     });
-    assert_refused(&too_few, "3 signatures are no quorum of 4");
+    assert_refused(&too_few, "3 signatures are below the quorum of 4");
     assert_refused(
         &with_quorum(|quorum| quorum.tags.truncate(2)),
         "tags that do not match the signers",
@@ -307,7 +307,7 @@ fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
     };
     let outcome = run(&mut cluster, &view, &vectors, script);
     let expected_text =
-        "no quorum on the manifest without the wrong tags of nodes 4, 6: 6 signatures";
+        "no quorum on the manifest after excluding nodes 4, 6, whose acknowledgement tags are invalid: 6 signatures";
     assert_disputed(&outcome, 4, expected_text);
     assert_eq!(outcome.faults.len(), 1);
     assert!(outcome.evicted.is_empty() && outcome.certified.is_some(), "{outcome:?}");
@@ -325,7 +325,7 @@ fn a_signature_without_its_pairwise_tag_does_not_count() {
     assert_disputed(
         &outcome,
         1,
-        "without the wrong tags of nodes 1, 2: 3 signatures are no quorum of 4",
+        "after excluding nodes 1, 2, whose acknowledgement tags are invalid: 3 signatures are below the quorum of 4",
     );
 }
 
@@ -369,7 +369,7 @@ fn no_two_manifests_can_both_find_a_quorum() {
             SurvivorQc { context: manifest.context, manifest: manifest.digest(), signatures, tags };
         let first = outcome.nodes.get_mut(&NodeIndex(shown_to[0])).unwrap();
         let fault = first.handle(quorum.into()).unwrap_err();
-        assert!(fault.to_string().contains("no quorum of 4"), "{fault}");
+        assert!(fault.to_string().contains("below the quorum of 4"), "{fault}");
         assert_eq!(first.phase(), NodePhase::Faulted);
     }
 }

@@ -71,12 +71,12 @@ fn surplus_chunks_evict_their_sender() {
 #[test]
 fn out_of_order_chunks_evict_their_sender() {
     let skipping = run_with_altered_second_chunk(|chunk| vec![MaskedChunk { index: 7, ..chunk }]);
-    assert_cheater_evicted(skipping, "sent chunk 7 where 1 was due", false);
+    assert_cheater_evicted(skipping, "sent chunk 7, but chunk 1 was expected", false);
     let backwards = cheat(Kind::MaskedChunk, |_, message| {
         let NodeMessage::MaskedChunk(chunk) = message else { unreachable!() };
         vec![MaskedChunk { index: 1 - chunk.index, ..chunk }.into()]
     });
-    assert_cheater_evicted(backwards, "sent chunk 1 where 0 was due", false);
+    assert_cheater_evicted(backwards, "sent chunk 1, but chunk 0 was expected", false);
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn conflicting_chunks_or_a_wrong_root_evict_the_sender() {
         chunk.data[0] ^= 1;
         vec![chunk]
     });
-    assert_cheater_evicted(altered, "signed another root than that of the vector it sent", false);
+    assert_cheater_evicted(altered, "signed a root hash that does not match the vector it sent", false);
 }
 
 /// Padding bits after the last lane must be zero, or they could carry unchecked data.
@@ -156,7 +156,7 @@ fn masked_done_before_the_upload_turn_evicts_its_sender() {
         let done = MaskedDone { context, granted_hash, root: Digest::ZERO, signature: [0; 64] };
         done.signed_by(&cluster.identities[5]).into()
     };
-    assert_last_node_evicted(out_of_turn(done), "ended a vector before it was its turn");
+    assert_last_node_evicted(out_of_turn(done), "reported a complete upload before it was its turn");
 }
 
 /// Chunks after the end of an upload do not change the sum. A reconnect can cause them, so the sender is not evicted.
@@ -195,7 +195,7 @@ fn masking_against_a_different_grant_evicts_the_sender() {
         done.granted_hash = Digest::ZERO;
         vec![done.signed_by(identity).into()]
     });
-    assert_cheater_evicted(other_set, "masked against another set than the granted one", false);
+    assert_cheater_evicted(other_set, "masked its vector for a set of nodes that differs from the granted set", false);
 }
 
 #[test]

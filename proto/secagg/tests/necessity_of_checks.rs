@@ -272,7 +272,7 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
     assert_blames(
         machine.handle(quorum.into()),
         Party::Aggregator,
-        "2 signatures are no quorum of 3",
+        "2 signatures are below the quorum of 3",
     );
 }
 
@@ -307,7 +307,7 @@ fn without_the_survivor_floor_the_sum_is_one_vector() {
     assert_blames(
         machine.handle(alone.into()),
         Party::Aggregator,
-        "are 1 nodes, fewer than u_min = 3",
+        "has 1 nodes, fewer than u_min = 3",
     );
 }
 

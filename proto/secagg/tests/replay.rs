@@ -45,7 +45,7 @@ fn node_rejects_replayed_rounds_and_attempts() {
     // It also rejects an attempt beyond the limit per round. Attempts are numbered from 0.
     let view = cluster.view(6, MAX_ATTEMPTS, 2);
     let start = signed_start(&cluster, &view, NodeSet::full(5));
-    let expected_text = "opened attempt 4 of round 6; the job allows 4";
+    let expected_text = "opened attempt 4 of round 6; the job's attempt limit is 4";
     assert_blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, expected_text);
     // A rejected `RoundStart` leaves the epoch state unchanged, so the next valid one is accepted.
     let view = cluster.view(6, 0, 2);

@@ -100,7 +100,7 @@ async fn permission_error_names_the_required_role_and_remedy() {
     let researcher = Caller::Person(Role::Researcher);
     let path = "/tributary.v1.Control/Revoke";
     let status = call(channel(&server, researcher).await, path).await;
-    for words in ["Revoke is for an operator", "researcher/ada", "ask an operator"] {
+    for words in ["Revoke may be called only by an operator", "researcher/ada", "ask an operator"] {
         assert!(status.message().contains(words), "{status}");
     }
 }

@@ -142,7 +142,7 @@ fn every_mistake_is_named_before_anything_is_trained() {
         ("[[vary]]\ntraining.round = 1", "did you mean `rounds`?"),
         ("[[vary]]\nmode = \"recrod\"", "unknown variant `recrod`, did you mean `record`?"),
         ("[[vary]]\nalgorithm = \"fedavg\"", "training.local"),
-        ("[[vary]]\nagencies = 9", "9, but the job names 5"),
+        ("[[vary]]\nagencies = 9", "9 requested, but the job lists only 5"),
         ("[[vary]]\nrounds = 9\n[[vary]]\nrounds = 8", "give one of them a `name`"),
     ] {
         let problem = run(dir.path(), text, 1).unwrap_err();
@@ -194,7 +194,7 @@ fn sweep_does_not_overwrite_a_user_file() {
     let path = dir.path().join("results.csv");
     std::fs::write(&path, "mine").unwrap();
     let problem = run(dir.path(), "seeds = 1", 1).unwrap_err();
-    assert!(problem.contains("results.csv: is your own file"), "{problem}");
+    assert!(problem.contains("results.csv: was not written by Tributary"), "{problem}");
     assert_eq!(std::fs::read_to_string(path).unwrap(), "mine");
     assert!(!dir.path().join("cells").exists(), "nothing is trained");
 }
@@ -211,10 +211,10 @@ fn built_in_sweeps_do_not_overwrite_user_files() {
     let (only, on_status) = (Vec::new(), &|_: &str| ());
     let options = language::Options { data: data.clone(), out: out.clone(), seeds, only, quick };
     let problem = language::run(&options, trainer, on_status).unwrap_err().to_string();
-    assert!(problem.contains("language.json: is your own file"), "{problem}");
+    assert!(problem.contains("language.json: was not written by Tributary"), "{problem}");
     let options = inventory::Options { data, encoder, out, seeds, quick, validation };
     let problem = inventory::run(&options, trainer, on_status).unwrap_err().to_string();
-    assert!(problem.contains("inventory.md: is your own file"), "{problem}");
+    assert!(problem.contains("inventory.md: was not written by Tributary"), "{problem}");
 }
 
 /// Runs the preparation scripts of `language` and `inventory` on raw files, and returns each command's error message

@@ -352,5 +352,5 @@ fn source_statements_are_required_from_manifest_version_6() {
     };
     assert!(sources_at_version(5).unwrap().is_empty());
     let error = sources_at_version(6).unwrap_err().to_string();
-    assert!(error.contains("took part, and its statement is missing"), "{error}");
+    assert!(error.contains("took part, but its source statement is missing"), "{error}");
 }

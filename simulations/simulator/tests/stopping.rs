@@ -106,7 +106,7 @@ fn job_without_improvement_stops_early_and_verifies() {
     assert!(released.stopped_early && released.best);
     let verdict = verify(dir, None).unwrap().to_string();
     let last = released.evaluation == Some(run_summary.evaluations.len() as u32 - 1);
-    let model_line = if last { "is that last state" } else { "best evaluation" };
+    let model_line = if last { "matches the last state" } else { "best evaluation" };
     for part in ["13 of 49 certified", "ended the job early", model_line, "card"] {
         assert!(verdict.contains(part), "{part}: {verdict}");
     }
@@ -176,7 +176,7 @@ fn a_statement_that_leaves_evaluations_out_is_refused() {
     assert!(forged_epsilon <= claims.epsilon, "{forged_epsilon}");
     let forged = serde_json::to_string(&forged).unwrap();
     let error = verified_with(name, |_| forged.clone()).unwrap_err();
-    assert!(error.contains("parameters are not those of the job"), "{error}");
+    assert!(error.contains("parameters do not match the job"), "{error}");
 }
 
 /// With `keep = "best"` the model with the lowest evaluation loss is released, and with `keep = "last"` the final

@@ -226,7 +226,7 @@ fn exported_model_is_complete_and_verifies() {
     let tensors = safetensors::SafeTensors::deserialize(&bytes).unwrap();
     assert_eq!(tensors.tensor("layers.0.weight").unwrap().shape(), [8, 7]);
     let verdict = verify(RESULTS.path(), None).unwrap().to_string();
-    for words in ["A SIMULATION", "41 of 41 certified", "is that last state", "recomputed, epsilon"]
+    for words in ["A SIMULATION", "41 of 41 certified", "matches the last state", "recomputed, epsilon"]
     {
         assert!(verdict.contains(words), "{words} in\n{verdict}");
     }
@@ -648,7 +648,7 @@ fn a_changed_manifest_statement_or_model_is_refused() {
         let digit = if &text[at..=at] == "0" { "1" } else { "0" };
         format!("{}{digit}{}", &text[..at], &text[at + 1..])
     });
-    assert!(job.contains("about another job"), "{job}");
+    assert!(job.contains("statement belongs to another job"), "{job}");
 
     let dir = copy();
     let model = dir.path().join("model.safetensors");
@@ -656,7 +656,7 @@ fn a_changed_manifest_statement_or_model_is_refused() {
     let last = bytes.len() - 1;
     bytes[last] ^= 1;
     std::fs::write(&model, bytes).unwrap();
-    assert!(refusal(dir.path()).contains("not those that the sums lead to"));
+    assert!(refusal(dir.path()).contains("differ from those recomputed from the sums"));
 }
 
 #[test]
@@ -678,7 +678,7 @@ fn a_statement_that_is_consistent_but_of_fewer_attempts_is_refused() {
     std::fs::write(&path, serde_json::to_string(&forged_statement).unwrap()).unwrap();
     let error = verify(RESULTS.path(), Some(&path)).unwrap_err().to_string();
     let expected =
-        format!("counts {} training releases, the plan reserves {reserved}", reserved - 1);
+        format!("counts {} training releases, but the plan reserves {reserved}", reserved - 1);
     assert!(error.contains(&expected), "{error}");
     // No statement can be built from a job log with more attempts than the plan reserves.
     replayed.job_log.end.as_mut().unwrap().attempts += reserved;

@@ -221,7 +221,7 @@ fn user_files_are_not_overwritten() {
         std::fs::write(&path, "mine").unwrap();
         let options = Options { problem: Choice::Heart, ..quick_options(dir.path(), &out) };
         let problem = run(&options).unwrap_err();
-        assert!(problem.contains(&format!("{name}: is your own file")), "{problem}");
+        assert!(problem.contains(&format!("{name}: was not written by Tributary")), "{problem}");
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "mine");
         assert!(!out.join("cells").exists(), "nothing is trained");
         std::fs::remove_file(path).unwrap();

@@ -165,7 +165,7 @@ def request(*arguments):
 
 
 def walk(browser, inspector):
-    Steward(browser, inspector, "3").reads("no verified address", "desk.stewards")
+    Steward(browser, inspector, "3").reads("no verified email address", "desk.stewards")
     job = request("job", "submit", SCENE["job"])
     jane, impostor = Steward(browser, inspector, "1"), Steward(browser, inspector, "2")
     own, foreign = jane.create_passkey(), impostor.create_passkey()

@@ -20,7 +20,7 @@ const AGENCIES: [&str; 5] = ["nih", "va", "doe", "hhs", "usda"];
 /// The prompts of `node setup` that precede the roster confirmation, each with its answer. An empty answer accepts the
 /// default.
 const DIALOGUE: [(&str, &str); 20] = [
-    ("The table's file", "visits.csv"),
+    ("Path of the table file", "visits.csv"),
     ("[visits]", ""),
     ("never be raised [4]", ""),
     ("Preset [standard]", ""),
@@ -28,7 +28,7 @@ const DIALOGUE: [(&str, &str); 20] = [
     ("Name of the data steward", "jane"),
     ("create a key here", "jane.key"),
     ("The steward's passphrase", PASSPHRASE),
-    ("The passphrase again", PASSPHRASE),
+    ("Repeat the passphrase", PASSPHRASE),
     ("Describe the dataset now", ""),
     ("Title", "Hospital stays"),
     ("Description", "Made-up stays."),

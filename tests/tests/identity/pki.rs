@@ -125,8 +125,8 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
     node.write_policy(&["toy"], 3);
     node.add_dataset("toy", &tributary_tests::table::table(9, 300), &[]);
     node.call(&["check-config"]).ok();
-    assert!(node.call(&["status"]).stdout.contains("the agency's own authority"));
-    node.call(&["renew"]).refused(&["agency's own authority", "node.toml"]);
+    assert!(node.call(&["status"]).stdout.contains("the agency's own certificate authority"));
+    node.call(&["renew"]).refused(&["agency's own certificate authority", "node.toml"]);
 
     // Run a job with all three agencies while north gets a new certificate from its own CA.
     federation.nodes.push(node);
@@ -136,7 +136,7 @@ fn agency_can_use_a_certificate_from_its_own_ca() {
     assert_eq!(reissued, valid_certificate, "the new certificate must overwrite the old files");
     let process = federation.node("north").process();
     process.wait_for_log("the data directory has a new certificate", SHORT_TIMEOUT);
-    process.wait_for_log("reconnecting with the fresh certificate", SHORT_TIMEOUT);
+    process.wait_for_log("reconnecting with the renewed certificate", SHORT_TIMEOUT);
     federation.aggregator.wait_until_done(&job);
 
     // Revoke the certificate by the serial number that the aggregator lists.

@@ -30,7 +30,7 @@ fn nodes_and_the_service_renew_by_themselves_while_jobs_run() {
     // The nodes reconnect with their new certificates, and the job is unaffected.
     for node in &mut federation.nodes {
         node.process().wait_for_log(
-            "reconnecting with the fresh certificate",
+            "reconnecting with the renewed certificate",
             tributary_tests::SHORT_TIMEOUT,
         );
     }

@@ -40,10 +40,10 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     let release = root.join("release");
     let release = ["model", "release", &id, "--out", release.to_str().unwrap()];
     call_with_identity(&ada, &release).ok();
-    call_with_identity(&ada, &release).refused(&["name a new folder"]);
+    call_with_identity(&ada, &release).refused(&["specify a new folder"]);
     let other = root.join("other");
     let release = ["model", "release", &id, "--out", other.to_str().unwrap()];
-    call_with_identity(&carl, &release).refused(&["FetchRelease is for", "auditor/carl"]);
+    call_with_identity(&carl, &release).refused(&["FetchRelease may be called only by", "auditor/carl"]);
 
     // The auditor downloads the evidence, byte for byte what the aggregator would export.
     let out = root.join("audited");
@@ -61,12 +61,12 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     let evidence = ["job", "export", &id, "--out", unused_path];
     call_with_identity(&ada, &evidence).refused(&["trains a model", "an operator or an auditor"]);
     let fetch = ["model", "export", &id, "--out", unused_path];
-    call_with_identity(&carl, &fetch).refused(&["FetchModel is for", "auditor/carl"]);
+    call_with_identity(&carl, &fetch).refused(&["FetchModel may be called only by", "auditor/carl"]);
     call_with_identity(&carl, &["job", "submit", file])
-        .refused(&["SubmitJob is for", "researcher"]);
-    call_with_identity(&ada, &["node", "revoke", "north"]).refused(&["Revoke is for an operator"]);
+        .refused(&["SubmitJob may be called only by", "researcher"]);
+    call_with_identity(&ada, &["node", "revoke", "north"]).refused(&["Revoke may be called only by an operator"]);
     let token = ["enrol", "token", "--agency", "west"];
-    call_with_identity(&carl, &token).refused(&["IssueToken is for an operator"]);
+    call_with_identity(&carl, &token).refused(&["IssueToken may be called only by an operator"]);
     // A node's certificate grants no user role.
     let as_node = root.join("as-node");
     std::fs::create_dir(&as_node).unwrap();
@@ -75,7 +75,7 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     }
     std::fs::copy(ada.join("identity.toml"), as_node.join("identity.toml")).unwrap();
     call_with_identity(&as_node, &["job", "list"]).refused(&[
-        "ListJobs is for",
+        "ListJobs may be called only by",
         "north",
         "an agency",
     ]);
@@ -91,13 +91,13 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
         call_with_identity(identity, &["job", action, &first])
     };
     change_queue(&bob, "hold").refused(&["submitted by researcher/ada", "an operator"]);
-    change_queue(&carl, "hold").refused(&["ArrangeJob is for"]);
+    change_queue(&carl, "hold").refused(&["ArrangeJob may be called only by"]);
     change_queue(&ada, "hold").ok();
     change_queue(&ada, "first").refused(&["only an operator"]);
     change_queue(&olga, "first").ok();
     assert_eq!(aggregator.status(&first)["held"], true);
     cancel(&bob, &first).refused(&["submitted by researcher/ada", "an operator"]);
-    cancel(&carl, &first).refused(&["CancelJob is for"]);
+    cancel(&carl, &first).refused(&["CancelJob may be called only by"]);
     cancel(&ada, &first).ok();
     cancel(&olga, &second).ok();
     assert_eq!(aggregator.status(&second)["reason"], "cancelled by operator/olga");
@@ -111,10 +111,10 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
         "{revoked}"
     );
     let reason = aggregator.status(&pending_job)["reason"].clone();
-    assert!(reason.as_str().unwrap().contains("researcher/bob, who had submitted it"), "{reason}");
+    assert!(reason.as_str().unwrap().contains("researcher/bob, who submitted the job"), "{reason}");
     let again = ["role", "token", "--role", "researcher", "--name", "bob"];
     let token = call_with_identity(&olga, &again);
-    assert!(token.stderr.contains("starts afresh"), "{token:?}");
+    assert!(token.stderr.contains("creates a new user"), "{token:?}");
     let next = root.join("bob-2");
     try_person(aggregator, &next, &token.last_line()).ok();
     call_with_identity(&next, &["job", "retire", &pending_job])

@@ -121,14 +121,14 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
     federation.nodes[0].edit("node.toml", |text| format!("{text}\n{}", guide_targets(&servers)));
     let output = run(&fences("sh")[0], &federation.nodes[0], &servers);
     assert_eq!(output.matches("accepted a test notification").count(), 3, "{output}");
-    servers.wait_for_json("mail.jsonl", &["stewards@example.gov", "notifications arrive here"]);
+    servers.wait_for_json("mail.jsonl", &["stewards@example.gov", "test notification sent by"]);
     federation.nodes[0].serve_with(&[("SSL_CERT_FILE", servers.file("ca.pem").to_str().unwrap())]);
     federation.nodes[1..].iter_mut().for_each(Node::serve);
     let (north, aggregator) = (&federation.nodes[0], &federation.aggregator);
     let hash = north.wait_for_request();
     servers.wait_for_json(
         "mail.jsonl",
-        &["stewards@example.gov", &hash[..12], "waits for an approval"],
+        &["stewards@example.gov", &hash[..12], "is waiting for approval"],
     );
     north
         .call(&["requests", "approve", &hash, "--key", key.to_str().unwrap(), "--expires", "1d"])
@@ -298,7 +298,7 @@ fn check_copies_match_the_audit_log(federation: &Federation, servers: &Servers) 
     let output = run(&fences("sh")[1], north, servers);
     assert!(
         output.contains("copy.jsonl is valid")
-            && output.contains("the beginning of this node's audit log"),
+            && output.contains("a prefix of this node's audit log"),
         "{output}"
     );
 }

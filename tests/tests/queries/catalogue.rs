@@ -94,7 +94,7 @@ fn published_dataset_card_is_found_in_the_catalogue() {
     // The exports in DCAT-US and Croissant format are valid.
     let data = federation.root().join("data.json");
     let export = ["catalogue", "export", "--format", "dcat-us", "--out", data.to_str().unwrap()];
-    assert!(aggregator.call(&export).ok().contains("no card: south/toy, west/toy"));
+    assert!(aggregator.call(&export).ok().contains("no dataset card: south/toy, west/toy"));
     assert_valid_dcat(&data);
     let croissant = federation.root().join("croissant.json");
     fs::write(&croissant, show("north/toy", "croissant").ok()).unwrap();

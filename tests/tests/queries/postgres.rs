@@ -67,7 +67,7 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
     assert_eq!(server.query_count(), before + 3);
     let wrong = write("c.toml", "", 5432, "SELECT id FROM nothing");
     let message =
-        add("c", &wrong).refused(&["c.toml is not registered", "PostgreSQL: the query: relation"]);
+        add("c", &wrong).refused(&["c.toml could not be registered", "PostgreSQL: preparing the query: relation"]);
     assert_eq!(
         (message.matches("nothing").count(), message.matches("c.toml").count()),
         (1, 1),

@@ -34,13 +34,13 @@ fn a_foreign_or_expired_certificate_is_rejected() {
     // Only the aggregator can fix this, so the node keeps running and retrying.
     federation.nodes[0].serve();
     let process = federation.nodes[0].process();
-    process.wait_for_log("does not come from the federation's authority", SHORT_TIMEOUT);
+    process.wait_for_log("was not issued by the federation's certificate authority", SHORT_TIMEOUT);
     process.wait_for_log("intercepting", SHORT_TIMEOUT);
     assert_eq!(federation.nodes[0].terminate(), Some(0));
 
     expired_credentials(federation.aggregator.dir(), "north").save(&node_dir).unwrap();
     federation.nodes[0].try_serve().refused(&[
-        "refused our certificate as expired",
+        "refused the client certificate as expired",
         "renew",
         "clock",
     ]);

@@ -58,7 +58,7 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
     assert!(status.contains("503") && page.contains("disk is full"), "{status} {page}");
     let (_, page) = crate::observe::get(metrics_address, "/metrics");
     assert!(page.contains("\ntributary_aggregator_state_writable 0\n"), "{page}");
-    federation.aggregator.call(&["status"]).refused(&["no room left in", "df -h"]);
+    federation.aggregator.call(&["status"]).refused(&["no space left in", "df -h"]);
     let status = federation.aggregator.status(&job);
     let step = status["step"].as_str().unwrap();
     assert!(step.contains("the aggregator cannot write its state, its disk is full"), "{status}");

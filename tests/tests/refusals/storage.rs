@@ -69,7 +69,7 @@ fn node_sends_nothing_on_a_full_disk_and_resumes_automatically() {
     let isle = federation.node("isle");
     isle.process().wait_for_log("resumes automatically as soon as it can write", SHORT_TIMEOUT);
     for command in ["health", "status"] {
-        isle.call(&[command]).refused(&["there is no room left in", "isle"]);
+        isle.call(&[command]).refused(&["there is no space left in", "isle"]);
     }
     isle.call(&["health", "--alive"]).ok();
     // The other agencies continue without this node.

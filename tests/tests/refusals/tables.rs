@@ -16,13 +16,13 @@ fn malformed_or_duplicate_table_is_not_registered() {
     let list = node.call(&["dataset", "list"]).ok();
     let ragged = table_with_line(5, "0.5,0.25,red");
     try_add_dataset(node, &ragged).refused(&[
-        "more.csv is not registered",
+        "more.csv could not be registered",
         "line 5",
         "3 cells",
         "header has 4",
     ]);
-    try_add_dataset(node, "").refused(&["more.csv is not registered", "empty"]);
-    try_add_dataset(node, &format!("{HEADER}\n")).refused(&["more.csv is not registered", "empty"]);
+    try_add_dataset(node, "").refused(&["more.csv could not be registered", "empty"]);
+    try_add_dataset(node, &format!("{HEADER}\n")).refused(&["more.csv could not be registered", "empty"]);
     // Registering the same records under another name is refused, because they would get a second privacy budget.
     let toy = node.dir().join("toy.csv");
     let toy = toy.to_str().unwrap();

@@ -154,7 +154,7 @@ fn job_survives_a_database_outage_and_the_loss_of_its_process() {
     eventually("both leases have ended", LONG_TIMEOUT, || {
         let log =
             |n| fs::read_to_string(cluster.root.path().join(format!("logs/aggregator-{n}.log")));
-        let have_expired = (1..=2).all(|n| log(n).unwrap().contains("takes no connections"));
+        let have_expired = (1..=2).all(|n| log(n).unwrap().contains("accepts no connections"));
         if have_expired { Ok(()) } else { Err(cluster.logs()) }
     });
     postgres.resume().unwrap();

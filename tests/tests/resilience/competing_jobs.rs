@@ -56,5 +56,5 @@ fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
         nodes[1].ledger_entries().into_iter().map(|entry| entry.kind).collect();
     assert_eq!(kinds[1..4], ["budget-granted", "budget-released", "budget-granted"]);
     nodes[1].call(&["budget", "verify"]).ok();
-    assert!(nodes[1].audit().iter().any(|entry| entry.body.to_string().contains("gives way")));
+    assert!(nodes[1].audit().iter().any(|entry| entry.body.to_string().contains("preempted by")));
 }

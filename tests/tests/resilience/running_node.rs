@@ -104,7 +104,7 @@ fn node_fails_over_to_the_second_address_when_the_first_stalls() {
     relays[1].set_stalled(false);
     relays[0].set_stalled(true);
     let since = Instant::now();
-    federation.node("isle").process().wait_for_log("no sign of life for 12s", SHORT_TIMEOUT);
+    federation.node("isle").process().wait_for_log("no data received for 12s", SHORT_TIMEOUT);
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 1);
     eprintln!("the next round was certified after {:?}", since.elapsed());

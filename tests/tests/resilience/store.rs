@@ -54,7 +54,7 @@ fn move_state(aggregator: &mut Aggregator, settings: &str, between: impl Fn(&Agg
     let file = aggregator.dir().with_file_name("new.toml");
     fs::write(&file, settings).unwrap();
     let file = file.to_str().unwrap();
-    aggregator.call(&["store", "copy", "--to", file]).refused(&["in service"]);
+    aggregator.call(&["store", "copy", "--to", file]).refused(&["the database is in use"]);
     for line in guide_code_blocks("sh")[0].replace("/etc/tributary/new.toml", file).lines() {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["sudo", "systemctl", "stop", _] => assert_eq!(aggregator.terminate(), Some(0)),
@@ -144,7 +144,7 @@ fn running_job_migrates_to_postgresql_and_back_despite_failures() {
     });
     // Modified objects are rejected, and the job waits until they are restored.
     let aggregator = &mut federation.aggregator;
-    aggregator.process().wait_for_log("was changed: its SHA-256 is not its name", SHORT_TIMEOUT);
+    aggregator.process().wait_for_log("was changed: its SHA-256 hash does not match its name", SHORT_TIMEOUT);
     let backup = format!("{}/backup.tar", root.display());
     aggregator.call(&["store", "check"]).refused(&["objects are lost", "Restore them"]);
     assert_eq!(aggregator.status(&job)["state"], "training");
@@ -160,7 +160,7 @@ fn running_job_migrates_to_postgresql_and_back_despite_failures() {
     aggregator.process().wait_for_log("PostgreSQL database tributary", SHORT_TIMEOUT);
     aggregator
         .call(&["check-config"])
-        .refused(&["PostgreSQL database tributary", "Start its server"]);
+        .refused(&["PostgreSQL database tributary", "Start the database server"]);
     postgres.resume().unwrap();
     wait_for_progress(aggregator, &job);
     aggregator.call(&["backup", "create", "--out", &backup]).ok();

@@ -86,7 +86,7 @@ fn new_job_continues_from_the_model_of_a_cancelled_job() {
     aggregator.call(&["model", "release", &next, "--out", out]).ok();
     let (newer, older) = (federation.export(&next), federation.export(&old));
     let stdout = verify_release(&release, &[&newer]).ok();
-    assert!(stdout.contains("none given of job toy"), "{stdout}");
+    assert!(stdout.contains("none given for job toy"), "{stdout}");
     let stdout = verify_release(&release, &[&newer, &older]).ok();
     assert!(stdout.contains("the lineage of job toy recomputed"), "{stdout}");
     assert!(!stdout.contains("none given"), "{stdout}");
@@ -113,5 +113,5 @@ fn new_job_continues_from_the_model_of_a_cancelled_job() {
     fs::write(&state, certified).unwrap();
     verify(&run).ok();
     fs::copy(run.join("manifest.json"), run.join("start/manifest.json")).unwrap();
-    verify(&run).refused(&["NOT VERIFIED", "not the manifest of job"]);
+    verify(&run).refused(&["NOT VERIFIED", "manifest does not belong to job"]);
 }

@@ -77,7 +77,7 @@ fn drafted_job_fits_published_limits_and_all_violations_are_listed() {
     wait_for("notifications list", &|text| text.contains(&format!("{job} is done")));
     wait_for("catalogue search --json", &|json| json.matches("\"share\": 0.").count() == 3);
     // The study's remaining budget fits only a smaller job.
-    with_file("job submit", &draft).refused(&["its earlier jobs plus this one count"]);
+    with_file("job submit", &draft).refused(&["its earlier jobs plus this job cost"]);
     let second = run(&format!("job new toy --target y --study {study}")).ok();
     federation.aggregator.wait_until_done(&with_file("job submit", &second).last_line());
 

@@ -100,7 +100,7 @@ fn a_killed_trainer_costs_a_node_nothing_but_time() {
         evidence.rounds
     );
     let status = federation.node("east").call(&["status"]).ok();
-    assert!(status.contains("larger models are trained on the CPU"), "{status}");
+    assert!(status.contains("the separate trainer runs on the CPU"), "{status}");
     // The trainer process exits when the job ends.
     assert_eq!(trainer_pid(federation.node("east")), None);
 }

@@ -122,7 +122,7 @@ fn train_on(
     for node in &federation.nodes {
         node.call(&["model", "fetch", &hash, "--from", folder.to_str().unwrap()]).ok();
         let page = node.call(&["requests", "show", &hash]).ok();
-        assert!(!page.contains("which is not here"), "{page}");
+        assert!(!page.contains("which is not installed"), "{page}");
     }
     // Loading and training a language model at three nodes takes minutes on a busy machine.
     let is_over = |status: &serde_json::Value| {
@@ -158,7 +158,7 @@ fn nodes_tune_a_decoder_to_write() {
     let mut generate = Command::new(path(Program::Simulate));
     generate.arg("generate").arg(&model).arg("--assets").arg(&folder).args(["--ask", "y=1"]);
     let generated_text = call(&mut generate).ok();
-    assert!(generated_text.contains("the base alone"), "{generated_text}");
+    assert!(generated_text.contains("the base model without fine-tuning"), "{generated_text}");
 }
 
 #[test]

@@ -187,7 +187,7 @@ fn invalid_dates_are_reported_as_date_errors() {
         ((1, 0, 1), (0, 2, 1))
     );
     let text = report.display(false).to_string();
-    assert!(text.contains("1 derived from a date that cannot be read"), "{text}");
+    assert!(text.contains("1 cell(s) derived from a date that cannot be read"), "{text}");
     assert!(!text.contains("not numbers") && !text.contains("soon"), "{text}");
     let remarks = report.remarks().join("\n");
     assert!(remarks.contains("age: 50 % derived from dates that cannot be read"), "{remarks}");

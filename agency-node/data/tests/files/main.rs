@@ -249,10 +249,10 @@ fn a_wrong_layout_is_explained() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("layout.csv");
     for (text, expected) in [
-        ("name,start,end\nage,0,2\n", "count from 1"),
+        ("name,start,end\nage,0,2\n", "`start` must be at least 1"),
         ("name,start,end\nage,3,2\n", "ends before it starts"),
         ("name,start,end,width\nage,1,4,3\n", "disagree"),
-        ("name,start,end\nage,1,\n", "needs an end or a width"),
+        ("name,start,end\nage,1,\n", "`end` or `width` is required"),
         ("name,width\nage,2\nage,2\n", "two fields"),
         ("name,width\nage,two\n", "line 2: width is not a whole number"),
         ("name,width\nage,18446744073709551615\n", "ends after position"),

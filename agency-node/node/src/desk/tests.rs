@@ -142,7 +142,7 @@ async fn the_link_opens_the_desk_once_and_nothing_is_shown_without_it() {
     let first = site.send("POST", &site.host, &site.link, "").await;
     assert!(header(&first, "set-cookie").ends_with("HttpOnly; SameSite=Strict"), "{first}");
     let second = site.send("POST", &site.host, &site.link, "").await;
-    assert!(status(&second) == 403 && second.contains("was used before"), "{second}");
+    assert!(status(&second) == 403 && second.contains("has already been used"), "{second}");
     assert_eq!(header(&second, "set-cookie"), "");
 }
 
@@ -221,7 +221,7 @@ async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
         (job_path, "its key is not pinned here"),
         (study_path, "general research use"),
         (study_path, "Choose every version for tables that grow"),
-        ("/cards", "version 1 of"),
+        ("/cards", "version 1, dated"),
         ("/cards/d", "a number"),
         ("/budget", "with reservations"),
         ("/budget", ">toy</a>"),
@@ -262,7 +262,7 @@ async fn form_and_command_produce_the_same_study_approval() {
         site.form(&address, &fields).await
     };
     for (wrong, expected_text) in
-        [("", "Type the passphrase"), ("correct horse batterz", "not the passphrase")]
+        [("", "Type the passphrase"), ("correct horse batterz", "passphrase of the key file is incorrect")]
     {
         let response = approve(wrong).await;
         assert!(status(&response) == 403 && response.contains(expected_text), "{response}");
@@ -349,7 +349,7 @@ async fn request_page_shows_given_and_missing_approvals() {
     let address = format!("/requests/{job}");
     let version = load_context(&dir).await.version("d").unwrap();
     for (steward, expected_reply, expected_page_text) in [
-        (&jane, "waits for joe", "1 of 2 people have approved it: one more approval is needed"),
+        (&jane, "awaiting approval by joe", "1 of 2 people have approved it: one more approval is needed"),
         (&joe, "joe approved toy", "approved by joe at "),
     ] {
         let key = root.path().join(&steward.name);
@@ -396,7 +396,7 @@ async fn approval_from_a_page_loaded_before_a_refusal_is_rejected() {
     // A refusal ends the job, so the next page has no approval form.
     let fresh_page = site.get(&address).await;
     assert!(
-        fresh_page.contains("ended the job here permanently")
+        fresh_page.contains("ended permanently at this node")
             && !fresh_page.contains("name=\"version\""),
         "{fresh_page}"
     );
@@ -417,7 +417,7 @@ async fn without_a_key_requests_are_read_and_denied_and_a_form_needs_its_token()
     for reason in [" ", &"a".repeat(301)] {
         let response = site.form(&address, &[("what", "deny"), ("reason", reason)]).await;
         assert!(
-            status(&response) == 403 && response.contains("Say why, in at most 300"),
+            status(&response) == 403 && response.contains("Give a reason of at most 300"),
             "{response}"
         );
     }

@@ -108,17 +108,17 @@ mod tests {
             (!name.contains("layer.1")).then(|| format!("bert.{}", tensorflow_name(name)))
         });
         let expected = "has no tensor encoder.layer.1.attention.self.query.weight; \
-                      the nearest name in it is bert.encoder.layer.0.attention.self.query.weight";
+                      the most similar tensor name is bert.encoder.layer.0.attention.self.query.weight";
         assert!(missing_layer_error.contains(expected), "{missing_layer_error}");
         let renamed_norm_error =
             error_message(&|name| Some(name.replace("LayerNorm", "layer_norm")));
         assert!(
-            renamed_norm_error.ends_with("the nearest name in it is embeddings.layer_norm.weight"),
+            renamed_norm_error.ends_with("the most similar tensor name is embeddings.layer_norm.weight"),
             "{renamed_norm_error}"
         );
         let empty_file_error = error_message(&|_| None);
         assert!(
-            empty_file_error.contains("embeddings.word_embeddings.weight, nor any other"),
+            empty_file_error.contains("embeddings.word_embeddings.weight; the file contains no tensors"),
             "{empty_file_error}"
         );
     }

@@ -335,7 +335,7 @@ fn a_base_that_does_not_fit_is_refused_and_named() {
     assert!(no_assets.to_string().contains("no folder of public files"), "{no_assets}");
     std::fs::write(folder.path().join("base.safetensors"), b"changed").unwrap();
     let hash_mismatch = ClassifierTrainer::new(&model, CONTEXT, 1, &Assets::new(folder.path()));
-    assert!(hash_mismatch.unwrap_err().to_string().contains("put it there"));
+    assert!(hash_mismatch.unwrap_err().to_string().contains("into that folder"));
 }
 
 #[test]

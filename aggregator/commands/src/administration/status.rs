@@ -419,15 +419,15 @@ mod tests {
         assert_eq!(json["agencies"][1]["connected_since"], 60);
         assert_eq!(json["portal"], serde_json::Value::Null);
 
-        let problem = Some("there is no room left in /x".to_owned());
+        let problem = Some("there is no space left in /x".to_owned());
         let disk_full = Overview { problem, ..overview(running_overview.service.clone()) };
         let text = disk_full.to_text("KEY", None);
         assert!(
             text.starts_with("aggregator at 127.0.0.1:7443: cannot write its state\n"),
             "{text}"
         );
-        assert!(text.contains("\n  ATTENTION: there is no room left in /x\n"), "{text}");
-        assert_eq!(disk_full.to_json()["problem"], "there is no room left in /x");
+        assert!(text.contains("\n  ATTENTION: there is no space left in /x\n"), "{text}");
+        assert_eq!(disk_full.to_json()["problem"], "there is no space left in /x");
 
         let down = overview(None);
         let text = down.to_text("KEY", Some("OTHER"));

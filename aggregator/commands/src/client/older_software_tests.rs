@@ -186,7 +186,7 @@ async fn continued_trees_keep_the_method_of_the_earlier_job() {
         let next = job_with_defaults(&format!("{TREES}\ntrees = {total}"), privacy);
         let (queued, notes) = aggregator.submit(&next, Some(id)).await;
         assert_eq!(method(&queued), expected);
-        assert_eq!(notes.contains("a model of an older kind"), version == 12, "{notes}");
+        assert_eq!(notes.contains("trained with older defaults"), version == 12, "{notes}");
         if expected == Method::Centred {
             let with_explicit_method =
                 job_with_defaults(&format!("{TREES}\ntrees = 9000\nmethod = \"random\""), privacy);

@@ -91,9 +91,9 @@ mod tests {
             (&format!("{loopback}certificate = \"c\""), "portal.key"),
             (&format!("{loopback}address = \"http://portal.example.gov\""), "eavesdropper"),
             (&format!("{loopback}address = \"http://localhost.example.gov\""), "eavesdropper"),
-            (&format!("{loopback}address = \"https://portal.example.gov/\""), "host alone"),
-            (&format!("{loopback}address = \"portal.example.gov\""), "host alone"),
-            (&format!("{loopback}address = \"javascript:alert(1)\""), "host alone"),
+            (&format!("{loopback}address = \"https://portal.example.gov/\""), "only the scheme and host"),
+            (&format!("{loopback}address = \"portal.example.gov\""), "only the scheme and host"),
+            (&format!("{loopback}address = \"javascript:alert(1)\""), "only the scheme and host"),
         ] {
             let error = parse(portal).unwrap_err();
             assert!(error.contains(expected), "{portal}: {error}");

@@ -214,7 +214,7 @@ mod tests {
             ("https://login", "http://login", "sign_in.issuer: must use https"),
             ("login.example", "login.example/.well-known/openid-configuration", "base URL"),
             ("\"t\"", "\"\"", "sign_in.client: is empty"),
-            ("\"operator\"", "\"admin\"", "group ops: a role is one of"),
+            ("\"operator\"", "\"admin\"", "group ops: a role must be one of"),
             ("ops = \"operator\"", "", "at least one group"),
             ("client", "certificate_hours = 0\nclient", "1 to 168"),
             ("client", "scopes = [\"a b\"]\nclient", "one word each"),
@@ -223,7 +223,7 @@ mod tests {
             ("client", "required_claims = { hd = [] }\nclient", "hd: needs at least one"),
             ("client", "client_key_id = \"1\"\nclient", "needs client_key_file"),
             ("client", "client_key_file = \"k\"\nclient_secret_file = \"s\"\nclient", "either"),
-            ("client", "people = { ada = \"admin\" }\nclient", "people: ada: a role is one of"),
+            ("client", "people = { ada = \"admin\" }\nclient", "people: ada: a role must be one of"),
         ] {
             let error = Config::parse(&VALID_CONFIG.replace(from, to)).unwrap_err();
             assert!(error.contains(expected), "{to}: {error}");

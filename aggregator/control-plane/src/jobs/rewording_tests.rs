@@ -136,7 +136,7 @@ async fn reworded_progress_message_still_identifies_agencies_awaiting_approval()
         status_after_commit(Commit { state, progress, ..Commit::default() }).await,
     ) {
         let lines = ProgressMessages::default().new_lines(&status, Duration::ZERO);
-        assert!(lines[0].starts_with("ua waits for approval"), "{lines:?}");
+        assert!(lines[0].starts_with("ua is waiting for approval"), "{lines:?}");
     }
 }
 
@@ -160,6 +160,6 @@ async fn unknown_reason_codes_are_tolerated() {
     assert_eq!((&status.wait_reason, &status.end_reason), (&None, &Some(EndReason::Other)));
     assert_eq!(
         ProgressMessages::default().new_lines(&status, Duration::ZERO),
-        ["ua waits: it is dark"]
+        ["ua has deferred the query: it is dark"]
     );
 }

@@ -58,7 +58,7 @@ async fn project_creation_is_idempotent_and_reports_invalid_fields() {
         "charters are not listed as studies"
     );
     for (from, to, expected) in [
-        ("epsilon = 9", "epsilon = 8", "another project cardio"),
+        ("epsilon = 9", "epsilon = 8", "project is already named cardio"),
         ("epsilon = 9", "epsilon = nan", "epsilon: must be above 0"),
         ("epsilon", "epsilom", "epsilon"),
         ("2999", "2001", "until: is in the past"),
@@ -175,7 +175,7 @@ async fn job_or_study_needs_an_open_project_that_includes_its_submitter_dataset_
     assert_eq!(store.job(other).await.unwrap().unwrap().state, JobState::Waiting);
     assert!(store.studies().await.unwrap().iter().all(|study| study.ended_at.is_some()));
     assert!(submit(&store, &job("cardio"), ADA).await.unwrap_err().contains("closed on"));
-    assert!(create(&store, "cardio", "").await.unwrap_err().contains("another project"));
+    assert!(create(&store, "cardio", "").await.unwrap_err().contains("project is already named"));
 }
 
 #[tokio::test]
@@ -193,7 +193,7 @@ async fn the_one_project_that_fits_is_chosen() {
     assert!(chosen(ADA, None, "flights", "va").await.contains("va is not in your project narrow"));
     create(&store, "cardio", "").await.unwrap();
     assert_eq!(chosen(ADA, None, "flights", "va").await, "cardio");
-    assert!(chosen(ADA, None, "flights", "nih").await.contains("name one of cardio, narrow"));
+    assert!(chosen(ADA, None, "flights", "nih").await.contains("set the project to one of cardio, narrow"));
     assert_eq!(chosen(ADA, Some("narrow"), "flights", "nih").await, "narrow");
     assert_eq!(chosen(ADA, Some("none"), "flights", "va").await, "-");
     assert_eq!(chosen(ADA, None, "other", "va").await, "-");

@@ -100,7 +100,7 @@ fn outlier_card_neither_inflates_noise_nor_blocks_a_query() {
     let job = job_for_connected(&prepared);
     assert_eq!(job.query.unwrap().columns["delay"], Column::Number { min: -600.0, max: 3600.0 });
     let why: Vec<String> = prepared.omission_reasons(&job.agencies).collect();
-    assert_eq!(why, ["zz: the bounds of delay on its card are far beyond those of others"]);
+    assert_eq!(why, ["zz: the bounds of delay on its card are far beyond those of other agencies"]);
     let filtered = job_for_connected(
         &prepare("SELECT COUNT(*) FROM flights WHERE port = 'JFK'", &entries).unwrap(),
     );
@@ -397,8 +397,8 @@ fn study_query_goes_only_to_approving_agencies() {
     assert_eq!(spec.agencies, ["aa", "b6", "wn"]);
     assert_eq!(spec.study.as_ref(), Some(&study.hash));
     let why: Vec<String> = prepared.omission_reasons(&spec.agencies).collect();
-    let refused = "dl: it has not approved the study (refused by a data steward there)";
-    assert_eq!(why, [refused, "ua: the study was not sent to it"]);
+    let refused = "dl: it has not approved the study (refused by the agency's data steward)";
+    assert_eq!(why, [refused, "ua: the study was not sent to the agency"]);
 
     // An answer that the same agencies gave outside the study is not reused for the study's query.
     let mut plain = prepare(sql, &entries).unwrap();
@@ -494,9 +494,9 @@ fn deferrals_are_reported_once_and_short_waits_not_at_all() {
                     dl (technical problem there: the dataset cannot be read now)";
     let status = from_older_aggregator(&status);
     let lines = messages.new_lines(&status, soon);
-    assert!(lines[0].starts_with("va waits for approval: "), "{lines:?}");
-    assert!(lines[1].contains("hp answers at certain hours only (outside-hours: until 2027"));
-    assert_eq!(lines[2], "dl waits: technical problem there: the dataset cannot be read now");
+    assert!(lines[0].starts_with("va is waiting for approval: "), "{lines:?}");
+    assert!(lines[1].contains("hp accepts queries only during certain hours (outside-hours: until 2027"));
+    assert_eq!(lines[2], "dl has deferred the query: technical problem there: the dataset cannot be read now");
     assert!(messages.new_lines(&status, Duration::from_secs(9)).is_empty());
 }
 

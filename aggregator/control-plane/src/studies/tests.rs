@@ -90,7 +90,7 @@ async fn invalid_study_is_refused_with_a_remedy() {
     let message = fixture.request_error(&FILE.replace("flights", "flight"), ada).await;
     assert!(message.contains("no agency has flight; did you mean flights?"), "{message}");
     let message = fixture.request_error(&format!("agencies = [\"va\"]\n{FILE}"), ada).await;
-    assert!(message.contains("none of them has a dataset flights"), "{message}");
+    assert!(message.contains("none of the listed agencies has a dataset flights"), "{message}");
     let wrong = FILE.replace("epsilon = 2", "epsilon = 0").replace("2999", "2001");
     let message = fixture.request_error(&wrong, ada).await;
     assert!(
@@ -197,10 +197,10 @@ async fn approval_state_follows_each_agencys_latest_answer() {
     let text = tributary_render::format_sections(&status.sections());
     for line in [
         format!("{}: Delays by hour\n", &study_hash.to_string()[..12]),
-        format!("  hash      {study_hash}\n"),
+        format!("  hash          {study_hash}\n"),
         format!("  nih     approved until {}  ", format_utc_date(later - 1)),
-        "  va      refused by a data steward there  ".to_owned(),
-        "  status    approved by 1 of 3; ends 2999-01-01\n".to_owned(),
+        "  va      refused by the agency's data steward  ".to_owned(),
+        "  status        approved by 1 of 3; ends 2999-01-01\n".to_owned(),
     ] {
         assert!(text.contains(&line), "{line}{text}");
     }
@@ -209,7 +209,7 @@ async fn approval_state_follows_each_agencys_latest_answer() {
     let json = serde_json::to_string(&status).unwrap();
     assert_eq!(StudyStatus::from_remote_json(&json).unwrap(), status);
     let other = StudyStatus::from_remote_json(&json.replace("Delays by hour", "Delays by name"));
-    assert!(other.unwrap_err().to_string().contains("another study"));
+    assert!(other.unwrap_err().to_string().contains("does not match the hash"));
     fixture.store.put_offers("nih", &[]).await.unwrap();
     let expected = [("cdc", Ended), ("nih", UnknownDataset), ("va", Refused)];
     assert_eq!(
@@ -230,7 +230,7 @@ fn study_is_resolved_by_a_hash_prefix() {
     assert_eq!(find("1F2E"), Ok("1f2e3d4c"));
     assert_eq!(find("77ab9"), Ok("77ab90c2"));
     for (wanted, expected) in [
-        ("77ab", "several studies begin with 77ab"),
+        ("77ab", "several study hashes begin with 77ab"),
         ("0000", "no study 0000; `aggregator access list`"),
         ("", "at least 4 digits"),
     ] {

@@ -50,9 +50,9 @@ async fn home_page_shows_open_work_and_recent_changes_for_each_role() {
         ("What needs attention", "Approvals end within 14 days at nih:"),
         ("Running and waiting", "href=\"/jobs/runs\""),
         ("Running and waiting", "href=\"/jobs/waits\""),
-        ("Running and waiting", "Waits for doe, ed, hud; approved by 2 of 6"),
-        ("Latest results of yours", "href=\"/models/over\""),
-        ("Latest results of yours", "&lt;script&gt;alert(1)"),
+        ("Running and waiting", "Waiting for doe, ed, hud; approved by 2 of 6"),
+        ("Your latest results", "href=\"/models/over\""),
+        ("Your latest results", "&lt;script&gt;alert(1)"),
         ("New in the last", "By nih, on "),
         ("New in the last", "By va, on "),
         ("New in the last", "withdrawn</span> doe/stays"),
@@ -64,7 +64,7 @@ async fn home_page_shows_open_work_and_recent_changes_for_each_role() {
     }
 
     let bob = home_page("researcher/bob").await;
-    assert!(section_under(&bob, "Latest results").contains(&answer), "{bob}");
+    assert!(section_under(&bob, "Your latest results").contains(&answer), "{bob}");
     assert!(
         bob.contains("No jobs or studies of yours") && bob.contains("running or waiting jobs: 2"),
         "{bob}"

@@ -23,7 +23,7 @@ async fn query_preview_shows_the_cost_and_submission_is_idempotent() {
     let preview = site.get(&form_url(COUNT), &ada).await;
     for part in [
         "Cost to each agency: ",
-        "How accurate the answer will be",
+        "Expected accuracy",
         "Run query at 6 agencies</button>",
         "name=\"sql\" value=\"SELECT COUNT(*) AS n FROM flights WHERE dep_delay &gt; 15\"",
     ] {
@@ -90,7 +90,7 @@ async fn validation_errors_appear_beside_their_fields() {
     for (more, expected) in [
         ("&noise=0", "from 0.1 to 1e6"),
         ("&within=much", "a number of rows above 0"),
-        ("&within=20&noise=5", "fill in only one of them"),
+        ("&within=20&noise=5", "fill in only one of the two fields"),
         ("&study=0000", "no study 0000"),
     ] {
         let page = site.get(&(form_url(COUNT) + more), &ada).await;

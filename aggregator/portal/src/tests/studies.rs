@@ -16,7 +16,7 @@ async fn a_study_goes_from_the_form_to_the_agencies() {
     let dataset = site.get("/catalogue/nih/flights", &bob).await;
     assert!(dataset.contains("You have no study yet") && dataset.contains("/ask?sql=SELECT"));
     let form = site.get("/studies/new?dataset=flights", &bob).await;
-    for part in ["name=\"dataset\" value=\"flights\"", "Comparing groups of people needs fairness"]
+    for part in ["name=\"dataset\" value=\"flights\"", "Comparing groups of people needs &quot;fairness&quot;"]
     {
         assert!(form.contains(part), "{part}: {form}");
     }
@@ -59,8 +59,8 @@ async fn invalid_study_shows_field_errors_and_keeps_the_input() {
     for part in [
         "value=\"&quot;&gt;&lt;script&gt;\"",
         "value=\"much\"",
-        "Not possible: must be above 0 and at most 100.",
-        "Not possible: is in the past.",
+        "Invalid value: must be above 0 and at most 100.",
+        "Invalid value: is in the past.",
         "<a href=\"#epsilon\">epsilon</a>",
         "value=\"query\" checked",
     ] {
@@ -69,7 +69,7 @@ async fn invalid_study_shows_field_errors_and_keeps_the_input() {
     assert!(!page.contains("<script"), "{page}");
     let unknown = FORM.replace("dataset=flights", "dataset=flight");
     let page = site.post("/studies/new", &ada, &unknown).await;
-    assert!(page.contains("Not possible: no agency has flight; did you mean flights?"), "{page}");
+    assert!(page.contains("Invalid value: no agency has flight; did you mean flights?"), "{page}");
     assert_eq!(site.store.study_changes().await.unwrap(), before);
 }
 

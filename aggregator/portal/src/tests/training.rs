@@ -119,10 +119,10 @@ async fn invalid_form_shows_field_errors_and_keeps_the_choices() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
     for (address, problem) in [
-        (format!("{CHOICES}&epsilon=0,5"), "Not possible: enter a positive number"),
-        (format!("{CHOICES}&epsilon=NaN"), "Not possible: enter a positive number"),
-        (format!("{CHOICES}&epsilon=&purpose=a%0Ab"), "Not possible: enter one line"),
-        (format!("{CHOICES}&epsilon=&family=%22"), "Not possible: choose one of"),
+        (format!("{CHOICES}&epsilon=0,5"), "Invalid value: enter a positive number"),
+        (format!("{CHOICES}&epsilon=NaN"), "Invalid value: enter a positive number"),
+        (format!("{CHOICES}&epsilon=&purpose=a%0Ab"), "Invalid value: enter one line"),
+        (format!("{CHOICES}&epsilon=&family=%22"), "Invalid value: choose one of"),
         (format!("{CHOICES}&epsilon=&kind=classes"), "classification needs a list of values"),
         (format!("{CHOICES}&epsilon=&study=0123456789"), "href=\"#study\""),
         (format!("{CHOICES}&epsilon=&project=other"), "href=\"#project\""),
@@ -182,7 +182,7 @@ async fn a_refusal_that_arises_after_the_review_keeps_the_job_file() {
     assert_eq!(site.job_count().await, before);
     let review = site.get(&choices, &ada).await;
     assert!(
-        review.contains("Why it would be refused") && !review.contains("/train/submit"),
+        review.contains("Why the job would be refused") && !review.contains("/train/submit"),
         "{review}"
     );
 }

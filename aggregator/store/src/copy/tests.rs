@@ -117,7 +117,7 @@ async fn copy_to_postgres_with_objects_and_back_preserves_the_state() {
     let (to_file, serving) = (Destination::File(round_trip_file.clone()), connect().await);
     serving.queue().await.unwrap();
     let in_service = second.copy_to(&to_file, None, &KEY).await.unwrap_err().to_string();
-    assert!(in_service.contains("in service") && !round_trip_file.exists(), "{in_service}");
+    assert!(in_service.contains("the database is in use") && !round_trip_file.exists(), "{in_service}");
     let backup = dir.path().join("backup.db");
     second.snapshot(&backup).await.unwrap();
     serving.close().await;
@@ -147,8 +147,8 @@ async fn a_copy_that_fails_or_does_not_read_back_leaves_no_state() {
     let target = target.unwrap();
     for (table, fault, expected_text) in [
         ("study", "RAISE disk_full", "Free disk space"),
-        ("record", "NEW.line = upper(NEW.line)", "the table record does not read back"),
-        ("piece", "NEW.bytes = set_bit(NEW.bytes, 0, 0)", "the table state does not read back"),
+        ("record", "NEW.line = upper(NEW.line)", "the table record failed verification"),
+        ("piece", "NEW.bytes = set_bit(NEW.bytes, 0, 0)", "the table state failed verification"),
     ] {
         for statement in [
             format!(

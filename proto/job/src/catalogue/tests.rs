@@ -89,9 +89,8 @@ fn all_card_mistakes_are_reported_together() {
     let expected = [
         "titel: unknown field `titel`, did you mean `title`?",
         "title: is empty",
-        "period: must give the first and the last date, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; only \
-         the first one if records are still added",
-        "contact.email: must be an address like data@nih.example",
+        "period: must give the first and the last date, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; omit the last date if records are still being added",
+        "contact.email: must be an email address such as data@nih.example",
         "terms.permission: unknown code \"GRV\"; did you mean GRU?",
         "terms.modifiers: TS needs a number of months, as in TS:12",
         "terms.modifiers: codes must be distinct",
@@ -113,7 +112,7 @@ fn missing_field_hides_no_other_error_and_facts_are_reserved() {
                  date = \"2020-01-01\"\n";
     assert_eq!(
         mistakes(&format!("{CARD}{facts}")),
-        ["facts: is filled in by the program: leave it out"]
+        ["facts: is set automatically: remove it from the file"]
     );
 }
 

@@ -349,6 +349,6 @@ mod tests {
     #[test]
     fn draft_with_too_few_agencies_is_rejected() {
         let two_agencies = Draft { agencies: vec!["a".into(), "b".into()], ..draft() };
-        assert!(two_agencies.to_toml().unwrap_err().to_string().contains("agencies: 2 named"));
+        assert!(two_agencies.to_toml().unwrap_err().to_string().contains("agencies are supported, but the job lists 2"));
     }
 }

@@ -156,20 +156,20 @@ fn validation_reports_all_errors_together() {
             }),
         ),
         (
-            "two are called",
+            "duplicate column name",
             problems(&|spec| {
                 spec.answer.columns.push(output("n_low", Formula::Rows { table: 0 }));
             }),
         ),
         (
-            "reads a sum that no table has",
+            "refers to a sum that is not in `tables`",
             problems(&|spec| {
                 let formula = Formula::Variance { table: 0, column: "x".into(), sample: true };
                 spec.answer.columns.push(output("v", formula));
             }),
         ),
         (
-            "reads a sum that no table has",
+            "refers to a sum that is not in `tables`",
             problems(&|spec| {
                 spec.answer.columns.push(output("v", Formula::Rows { table: 7 }));
             }),

@@ -97,12 +97,12 @@ fn a_network_that_does_not_fit_its_images_is_refused() {
     assert_message(
         "count = 784",
         "count = 783",
-        "model.image: 28 x 28 pixels of 1 channel(s) make 784 values",
+        "model.image: an image with 28 x 28 pixels of 1 channel(s) has 784 values",
     );
     assert_message(
         "width = 28 }",
         "width = 28, channels = 3 }",
-        "make 2352 values, but the features have 784",
+        "has 2352 values, but the features have 784",
     );
     assert_message("kernel = 5", "kernel = 29", "model.kernel: a kernel of 29 x 29 does not fit");
     assert_message("kernel = 5", "kernel = 13", "pixels that block 2 reads");
@@ -117,7 +117,7 @@ fn a_network_that_does_not_fit_its_images_is_refused() {
     assert_message("[8, 16]", "[8, 5000]", "model.channels: 5000: must be between 1 and 4096");
     assert_message("kernel = 5", "kernel = 5\nmicrobatch = 1000", "model.microbatch: 1000");
     let category = "features = [{ kind = \"category\", column = \"c\", values = [\"x\"] }, {";
-    assert_message("features = [{", category, "c is a category; an image's pixels are numbers");
+    assert_message("features = [{", category, "c is categorical, but pixel columns must be numeric");
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn survival_job_needs_a_duration_and_increasing_intervals() {
         "",
         "data.label.duration: is missing: family \"cox\" needs",
     );
-    assert_message("\"weeks\"", "\"age\"", "age is the duration, a part of the label");
+    assert_message("\"weeks\"", "\"age\"", "age is the duration column of the label");
     assert_message("family = \"cox\"", "family = \"cox\"\nhidden = [3]", "unknown field `hidden`");
     let evaluation = "[evaluation]\nholdout = 0.2\n\n[training]";
     assert_message(
@@ -176,11 +176,11 @@ fn encoder_without_a_label_needs_valid_masking_settings() {
         "",
         "data.text.masked: must be true: masking needs a mask token",
     );
-    assert_message("vocabulary = 31", "vocabulary = 30", "has 31 tokens with the mask");
+    assert_message("vocabulary = 31", "vocabulary = 30", "has 31 tokens including the mask token");
     assert_message(
         "positions = 32",
         "positions = 31",
-        "data.text.context: 32: the model has 31 positions",
+        "data.text.context: is 32 tokens, but the model has 31 positions",
     );
     assert_message("heads = 4", "heads = 5", "model.heads");
     assert_message(
@@ -204,7 +204,7 @@ fn encoder_without_a_label_needs_valid_masking_settings() {
     assert_message(
         "[training]",
         lora,
-        "model.base: is missing: adapters need the model that they adapt",
+        "model.base: is missing: adapters need a base model",
     );
     let both = MASKED_ENCODER_JOB.replace("[training]", lora);
     assert_error_for(

@@ -126,7 +126,7 @@ mod tests {
             let error = crate::model::start::check_continuation(job.manifest(), next)
                 .unwrap_err()
                 .to_string();
-            assert!(error.contains("stays in its project cardio"), "{error}");
+            assert!(error.contains("may be used only in project cardio"), "{error}");
         }
         crate::model::start::check_continuation(job.manifest(), job.spec()).unwrap();
         crate::model::start::check_continuation(plain.manifest(), job.spec()).unwrap();

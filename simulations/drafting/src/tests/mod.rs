@@ -281,7 +281,7 @@ fn count_target_is_detected_and_can_be_overridden() {
         (label_spec.values, label_spec.exposure),
         (LabelValues::Count { max: 9.0 }, Some("exposure".into()))
     );
-    assert!(text.contains("# Whole numbers from 0 are learned as counts"), "{text}");
+    assert!(text.contains("# Non-negative integers are modelled as counts"), "{text}");
     assert!(text.contains("#   exposure: holds the exposure"), "{text}");
     assert!(text.contains("rows = \"`exposure` > 0\""), "{text}");
     let (label_spec, _) = label(|options| options.kind = Some(Kind::Number));

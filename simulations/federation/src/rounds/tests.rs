@@ -43,10 +43,10 @@ fn every_setup_step_reports_progress() {
     let order = [
         position_of("planning the job"),
         position_of("connecting agencies: 5 of 5"),
-        position_of("agencies check the job: 1 of 5"),
-        position_of("agencies check the job: 5 of 5"),
-        position_of("agencies agree on keys: 5 of 5"),
-        position_of("agencies work on the first round: 5 of 5"),
+        position_of("agencies are checking the job: 1 of 5"),
+        position_of("agencies are checking the job: 5 of 5"),
+        position_of("agencies are agreeing on keys: 5 of 5"),
+        position_of("agencies are computing the first round: 5 of 5"),
     ];
     assert!(order.is_sorted(), "{order:?}");
 }

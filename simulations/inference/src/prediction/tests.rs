@@ -154,7 +154,7 @@ fn decimal_commas_are_read_and_unknown_categories_are_reported() {
     let (with_decimal_commas, notes) =
         inputs("a.csv", "age;town;p0;p1\n31,5;Oslo;0;4\n20,25;Paris;1;2\n");
     assert_eq!(read(reference), read(with_decimal_commas));
-    assert_eq!(notes, ["the model knows none of the values in \"town\""]);
+    assert_eq!(notes, ["column \"town\": all values are unknown to the model"]);
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn invalid_tables_and_incomplete_models_are_rejected() {
     assert!(cell.contains("rows.csv: line 3") && cell.contains("\"age\""), "{cell}");
     let personal = vec!["layers.1.weight".to_owned(), "layers.1.bias".to_owned()];
     let shared = refused(&ModelDescription { personal, ..example_model() }, ROWS);
-    assert!(shared.contains("lacks layers.1.weight, layers.1.bias, which each agency"), "{shared}");
+    assert!(shared.contains("lacks the personalised parameters layers.1.weight, layers.1.bias, which stay"), "{shared}");
 }
 
 #[test]
@@ -303,7 +303,7 @@ fn target_columns_may_be_absent_from_the_table() {
     assert_eq!(names, ["age", "town=Bern", "town=Rome", "p0"]);
     assert_eq!(values[1..], [0.0, 1.0, 0.75]);
     let refused = predict_table(&model, table, ("predictions.csv", false)).unwrap_err().to_string();
-    assert!(refused.contains("predicts numbers and has no label"), "{refused}");
+    assert!(refused.contains("predicts feature values and has no label"), "{refused}");
 }
 
 /// The predictions for a table, and the warnings.

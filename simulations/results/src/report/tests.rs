@@ -163,7 +163,7 @@ fn report_has_every_section_and_lists_incidents() {
         "simulate verify",
         "1 min 30 s",
         "What is not covered",
-        "all data in one place: boosted trees (0.750; logistic regression 0.730).",
+        "Best model on pooled data: boosted trees (0.750; logistic regression 0.730).",
         ">logistic regression</td>",
         "train together, with the same privacy, reach 0.745, and this model 0.740.",
         "federated trees: 0.745",
@@ -257,7 +257,7 @@ fn regression_report_shows_squared_error_and_no_accuracy() {
         "test mean squared error of the shared model",
         "falls from 9.000 to 0.500",
         "test mean squared error (0 is perfect)",
-        "data-heading=\"gained by joining\">+0.200</td>",
+        "data-heading=\"gain from federation\">+0.200</td>",
     ] {
         assert!(page.contains(text), "{text}");
     }
@@ -310,7 +310,7 @@ fn partial_participation_is_described_without_false_claims() {
 
 #[test]
 fn without_comparisons_there_are_no_empty_columns() {
-    let alone = "gained by joining";
+    let alone = "gain from federation";
     assert!(page(&example(), &example_job_log()).contains(alone));
     let uncompared = Summary {
         pooled_test_auc: None,

@@ -83,7 +83,7 @@ fn bert_base_resolves_to_the_encoder_family() {
     assert_eq!((model.heads, model.base.as_ref().map(String::len)), (2, Some(64)));
     let wrong = labelled.replace("base = \"base\"", "base = \"base\"\nheads = 4");
     let refused = resolve_job(&bert, &wrong).unwrap_err();
-    assert!(refused.contains("model.heads is 4, and this base has 2"), "{refused}");
+    assert!(refused.contains("model.heads is 4, but the base model has 2"), "{refused}");
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn errors_name_the_unsupported_base_or_setting() {
             JOB.replace("answer = \"note\"", "answer = \"note\"\ncontext = 65"),
             "reads 64 tokens",
         ),
-        (&gpt2(), JOB.replace("{kind}", "{note}"), "names the answer itself"),
+        (&gpt2(), JOB.replace("{kind}", "{note}"), "must not contain the answer column"),
         (
             &gpt2(),
             JOB.replace("base = \"base\"", "base = \"base\"\nlora = { targets = [\"key\"] }"),

@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn job_file_is_distinguished_from_a_scenario() {
         let job = misplaced_job_key_advice(JOB).unwrap();
-        assert!(job.starts_with("is a job: a scenario names it"), "{job}");
+        assert!(job.starts_with("is a job file, not a scenario"), "{job}");
         assert_eq!(misplaced_job_key_advice(TOY), None);
     }
 

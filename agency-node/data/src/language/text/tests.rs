@@ -200,7 +200,7 @@ fn labelled_text_becomes_one_window_with_the_jobs_tokenizer_file() {
     assert_eq!((skipped.empty_texts, skipped.unknown_labels), (1, 1));
     for (spec, assets, expected_message) in [
         (spec(6, &sha256), &assets, "has 5 tokens, but the job specifies 6"),
-        (spec(5, &"0".repeat(64)), &assets, "put it there"),
+        (spec(5, &"0".repeat(64)), &assets, "into that folder"),
         (spec(5, &sha256), &Assets::none(), "no folder of public files"),
     ] {
         let error = read(&spec, assets).unwrap_err().to_string();

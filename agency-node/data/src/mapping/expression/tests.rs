@@ -127,7 +127,7 @@ fn syntax_errors_give_the_cause() {
         ("in(a)", "in takes 2 to 1000"),
         ("'abc", "is never closed"),
         ("a = 1", "'=' at character 3"),
-        ("1.2.3", "not a number"),
+        ("1.2.3", "invalid number"),
         ("1 < a < 3", "join them with `and`"),
         ("date(a, 'DD')", "pattern like"),
         ("date(a, born)", "pattern like"),

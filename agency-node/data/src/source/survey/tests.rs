@@ -154,6 +154,6 @@ fn other_columns_choose_the_suggested_mark_and_warn_of_possible_thousands() {
     let us = from_csv(&format!("x;y\n{}", "28,000;14.07\n".repeat(10)));
     assert!(us.ambiguous[0].line.starts_with("decimal = \".\""), "{us:?}");
     let mixed = from_csv(&format!("x;y;z\n{}", "28.000;14.07;5,25\n".repeat(10)));
-    assert!(mixed.outliers[0].1.contains("If it means thousands"), "{mixed:?}");
+    assert!(mixed.outliers[0].1.contains("If the point is a thousands separator"), "{mixed:?}");
     assert_eq!(from_csv(&format!("x,y\n{}", "28.000,14.07\n".repeat(10))).outliers, []);
 }

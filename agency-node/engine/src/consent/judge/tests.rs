@@ -224,12 +224,12 @@ fn approval_expires_and_its_duration_is_limited() {
     // Without a clock, the node accepts no approval that can expire.
     fixture.now = None;
     assert!(
-        fixture.pending_reason().contains("does not know the time"),
+        fixture.pending_reason().contains("the current time is unavailable"),
         "{}",
         fixture.pending_reason()
     );
     fixture.now = parse_time("2026-03-01T10:00:00Z");
-    assert!(fixture.pending_reason().contains("from the future"), "{}", fixture.pending_reason());
+    assert!(fixture.pending_reason().contains("dated in the future"), "{}", fixture.pending_reason());
     let mut fixture = approved_fixture();
     fixture.rules.max_days = 6;
     assert!(
@@ -425,7 +425,7 @@ fn unpublished_columns_need_a_stewards_approval_of_the_job() {
     for column in ["x", "y"] {
         fixture.rules.auto = Some(automatic_bounds());
         fixture.card = card(column, true);
-        let expected_message = format!("it reads {column}, which the card of d hides");
+        let expected_message = format!("the job reads {column}, which the card of d hides");
         assert!(
             fixture.pending_reason().contains(&expected_message),
             "{}",
@@ -493,7 +493,7 @@ fn column_derived_from_a_hidden_column_is_hidden() {
     let derived = BTreeMap::from([("x".to_owned(), vec!["bonus".to_owned(), "salary".to_owned()])]);
     fixture.consent.derived_columns.insert("d".into(), derived);
     assert!(
-        matches!(fixture.verdict(), Verdict::HiddenColumn(reason) if reason.contains("it reads x"))
+        matches!(fixture.verdict(), Verdict::HiddenColumn(reason) if reason.contains("the job reads x"))
     );
     // The dataset card may still make the derived column available by listing it.
     card.columns.insert("x".into(), x);
@@ -573,14 +573,14 @@ fn two_person_rule_needs_two_distinct_valid_approvals() {
     let pending_reason = fixture.pending_reason();
     assert!(
         pending_reason
-            .starts_with("approved by jane, and the policy requires 2 people: waits for joe")
+            .starts_with("approved by jane, but the policy requires 2 approvers: awaiting approval by joe")
     );
     assert!(pending_reason.contains("the approval by joe expired"), "{pending_reason}");
 
     let mut single_approver = approved_fixture();
     single_approver.rules.people = 2;
     assert!(
-        single_approver.pending_reason().contains("waits for joe"),
+        single_approver.pending_reason().contains("awaiting approval by joe"),
         "{}",
         single_approver.pending_reason()
     );

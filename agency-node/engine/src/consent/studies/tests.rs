@@ -158,9 +158,9 @@ type VerdictCase = (fn(&mut StudyFixture), &'static str, &'static str);
 fn an_approved_study_covers_only_jobs_within_its_scope() {
     let cases: [VerdictCase; 11] = [
         (|_| {}, "granted", "its study 77ab77ab77ab is approved by jane"),
-        (|s| s.spec.study = Some("88cd".into()), "not covered", "not known here"),
-        (|s| s.consent.studies.clear(), "not covered", "not known here"),
-        (|s| s.spec.dataset = "e".into(), "not covered", "about the dataset d, not e"),
+        (|s| s.spec.study = Some("88cd".into()), "not covered", "unknown to this node"),
+        (|s| s.consent.studies.clear(), "not covered", "unknown to this node"),
+        (|s| s.spec.dataset = "e".into(), "not covered", "applies to the dataset d, not e"),
         (|s| study_mut(s).operations.truncate(1), "not covered", "does not cover training"),
         (|s| s.spec.privacy.mode = PrivacyMode::None, "not covered", "without differential"),
         (
@@ -169,7 +169,7 @@ fn an_approved_study_covers_only_jobs_within_its_scope() {
             "may spend epsilon 1 of the budget of d",
         ),
         (|s| s.study_epsilon = None, "granted", "jane"),
-        (|s| study_mut(s).until = "2026-02-28".into(), "not covered", "last day was 2026-02-28"),
+        (|s| study_mut(s).until = "2026-02-28".into(), "not covered", "end date was 2026-02-28"),
         (|s| study_mut(s).commercial = true, "excluded", "NCU: no commercial use"),
         (|s| s.version = "v2", "waits", "approve the study again"),
     ];
@@ -188,7 +188,7 @@ fn custom_network_waits_unless_the_study_approval_covers_it() {
     let (dataset, study) = ("d".to_owned(), Some(STUDY.to_owned()));
     let spec = JobSpec { dataset, study, ..JobSpec::from_toml(text).unwrap() };
     let mut fixture = StudyFixture { spec: spec.clone(), ..StudyFixture::approved() };
-    fixture.assert_verdict("waits", "waits for jane: `agency-node study show j`; the job uses");
+    fixture.assert_verdict("waits", "awaiting approval by jane: `agency-node study show j`; the job uses");
     fixture.approve("j", ("d", "v1"));
     fixture.assert_verdict("granted", "approved by jane");
     // If the policy requires no approval, the job runs, as it would without a study.
@@ -221,10 +221,10 @@ fn study_mut(fixture: &mut StudyFixture) -> &mut Study {
 #[test]
 fn an_approval_is_for_one_study_one_dataset_and_one_version_unless_it_says_any() {
     let mut fixture = new_fixture();
-    fixture.assert_verdict("waits", "waits for jane: `agency-node study show 77ab77ab77ab`");
+    fixture.assert_verdict("waits", "awaiting approval by jane: `agency-node study show 77ab77ab77ab`");
     // Another study's approval is invalid, even if it is stored under this study's hash.
     fixture.approve("88cd", ("d", "v1"));
-    fixture.assert_verdict("waits", "waits for jane");
+    fixture.assert_verdict("waits", "awaiting approval by jane");
     let other = fixture.consent.decisions.remove("88cd").unwrap();
     fixture.consent.decide(STUDY, other);
     fixture.assert_verdict("waits", "for study 88cd, not for 77ab");
@@ -294,7 +294,7 @@ fn individually_approved_job_must_stay_within_its_study() {
     fixture.assert_verdict("not covered", "would come to 2.000");
     fixture.study_epsilon = None;
     fixture.now = "2026-07-01T00:00:00Z";
-    fixture.assert_verdict("not covered", "is over");
+    fixture.assert_verdict("not covered", "has expired");
 }
 
 /// If the policy requires no approval, the terms of use decide whether one is needed.
@@ -403,15 +403,15 @@ fn a_study_that_lists_columns_covers_only_those_columns() {
         set_study_columns(&mut fixture, &["Y", "x "]);
         assert_eq!(fixture.verdict_summary().0, "granted");
         set_study_columns(&mut fixture, &["y"]);
-        fixture.assert_verdict("waits", "it reads x, which its study does not name");
+        fixture.assert_verdict("waits", "the job reads x, which its study does not name");
     }
     let mut fixture = StudyFixture::approved();
     fixture.card_columns = Some("");
-    fixture.assert_verdict("waits", "it reads x, y, which the card of d does not show");
+    fixture.assert_verdict("waits", "the job reads x, y, which the card of d does not show");
     set_study_columns(&mut fixture, &["y", "x"]);
     fixture.assert_verdict("granted", "approved by jane");
     fixture.card_columns = Some("X = { hidden = true }");
-    fixture.assert_verdict("waits", "it reads x, which the card of d hides");
+    fixture.assert_verdict("waits", "the job reads x, which the card of d hides");
     fixture.approve("j", ("d", "v1"));
     fixture.assert_verdict("granted", "approved by jane");
 }

@@ -257,7 +257,7 @@ fn weaker_privacy_unit_is_refused_with_the_reason() {
         "the job's privacy unit is the record, but the dataset's is the person"
     );
     let note = &federation.notes[0];
-    assert!(note.contains("its budget is kept per person"), "{note}");
+    assert!(note.contains("the budget's privacy unit is the person"), "{note}");
 }
 
 #[test]

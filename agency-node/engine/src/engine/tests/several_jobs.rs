@@ -102,7 +102,7 @@ fn frame_sent_under_another_jobs_hash_is_rejected() {
 fn job_beyond_the_slot_limit_is_busy_until_another_ends() {
     let (mut federation, [first, _]) = with_two_jobs();
     switch_to_new_job(&mut federation, "02");
-    assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy and toy".into()));
+    assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "occupied by job toy and toy".into()));
     send_job_end(&mut federation, &first);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
     assert_eq!(Policy::parse(EXAMPLE).unwrap().max_training_jobs, 2);
@@ -154,7 +154,7 @@ fn job_waits_for_budget_that_another_has_reserved() {
     let mut federation = federation.with_two_training_slots();
     assert_eq!(federation.answer(0), JobDecision::Accepted);
     switch_to_new_job(&mut federation, "01");
-    assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy".into()));
+    assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "occupied by job toy".into()));
     assert_eq!(federation.engines[0].ledger().account("d").unwrap().open.len(), 1);
     send_job_end(&mut federation, &first);
     assert_eq!(
@@ -180,7 +180,7 @@ fn budget_refusal_is_deferred_even_for_another_account() {
     federation.engines[0] = Engine::new(setup, ledger);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
     federation.change(|manifest| manifest.spec.dataset = "e".into());
-    assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy".into()));
+    assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "occupied by job toy".into()));
     send_job_end(&mut federation, &first);
     assert_eq!(refusal(federation.answer(0)).0, RefusalCode::BudgetSpent);
 }

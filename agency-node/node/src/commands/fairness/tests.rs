@@ -72,7 +72,7 @@ async fn category_effects_sum_to_the_published_effect() {
     );
     let text = report.to_string();
     for expected_text in
-        ["sent nowhere", "higher for m than for f", "sex m, y 1", "by line of the table"]
+        ["sent nowhere", "higher for m than for f", "sex m, y 1", "by line number in the table"]
     {
         assert!(text.contains(expected_text), "{expected_text:?} is not in\n{text}");
     }
@@ -100,7 +100,7 @@ async fn missing_attribution_error_gives_the_cause() {
         (
             &job_without_fairness,
             &job_without_fairness.initial_state(),
-            "compares no groups of people",
+            "defines no fairness groups",
         ),
         (&unattributed.job, unattributed_states.last().unwrap(), "does not attribute gaps"),
         (&attributed.job, attributed_states.last().unwrap(), "has passed"),

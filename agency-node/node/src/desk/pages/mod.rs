@@ -50,9 +50,9 @@ mod tests {
     #[test]
     fn study_show_hint_is_removed_from_waiting_reasons() {
         for (why, expected) in [
-            ("waits for jane: `agency-node study show 77ab`", "waits for jane"),
-            ("waits for jane: `agency-node study show 77ab`; the year", "waits for jane; the year"),
-            ("none of jane is registered here: `agency-node steward add`", ""),
+            ("awaiting approval by jane: `agency-node study show 77ab`", "awaiting approval by jane"),
+            ("awaiting approval by jane: `agency-node study show 77ab`; the year", "awaiting approval by jane; the year"),
+            ("none of the policy's data stewards (jane) is registered at this node: run `agency-node steward add`", ""),
         ] {
             assert_eq!(without_command_hint(why), if expected.is_empty() { why } else { expected });
         }

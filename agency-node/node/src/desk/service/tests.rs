@@ -154,7 +154,7 @@ async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_re
 
     let fields = [("what", "take-back"), ("take_back_reason", "too early")];
     assert_eq!(status(&jane.form(&format!("/requests/{job}"), &fields).await), 200);
-    assert!(confirm(&jane, &page, &janes_authenticator).await.contains("answered before"));
+    assert!(confirm(&jane, &page, &janes_authenticator).await.contains("already completed"));
     assert!(!is_granted(&dir, &job).await);
 
     confirm(&jane, &ask_to_approve(&jane, &dir, &job).await, &janes_authenticator).await;

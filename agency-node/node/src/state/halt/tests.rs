@@ -52,7 +52,7 @@ async fn non_prefix_ledger_halts_the_node_until_resolved() {
     assert_eq!(fixture.check(None).await, None);
     assert_eq!(fixture.storage.halt().await.unwrap(), None);
     for (entries, fork, expected_text) in
-        [(7, 5, "this one has 5"), (5, 4, "entry 4 of this one differs")]
+        [(7, 5, "the local ledger has 5"), (5, 4, "entry 4 of the local ledger differs")]
     {
         let reported = fixture.mark(&forked_ledger(entries, fork, "x"));
         let why = fixture.check(reported).await.unwrap();

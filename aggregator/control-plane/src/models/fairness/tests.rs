@@ -131,12 +131,12 @@ async fn only_a_blocked_model_can_be_waived() {
     assert!(error.contains("submitted by local"), "{error}");
     lineage::tests::add_job_with_rounds(&store, "plain", None, &[&["north", "east"]]).await;
     let error = waive_as(&store, "plain", "operator/bob").await.unwrap_err();
-    assert!(error.contains("compares no groups"), "{error}");
+    assert!(error.contains("has no fairness evaluation"), "{error}");
 
     // No fairness round has run, so the verdict is unknown.
     let unevaluated_job = add_finished_job(&store, "short", "local", None).await;
     let error = export::trained_model(&store, &unevaluated_job).await.err().unwrap().to_string();
-    assert!(error.contains("ended before its groups were compared"), "{error}");
+    assert!(error.contains("ended before its fairness evaluation"), "{error}");
     waive(&store, "short", "A pilot", None, &actor("local/root (uid 0)")).await.unwrap();
     let card = export::trained_model(&store, &unevaluated_job).await.unwrap().card;
     assert!(card.to_string().contains("local/root (uid 0) granted a waiver on"), "{card}");
@@ -299,9 +299,9 @@ fn repair_job_equalises_label_rates_between_groups() {
         (
             original_file.as_str(),
             failed_gate([1000.0, 300.0], [2000.0, 610.0]),
-            "about as frequent",
+            "about equally frequent",
         ),
-        (original_file.as_str(), Fairness::default(), "before its groups were compared"),
+        (original_file.as_str(), Fairness::default(), "before its fairness evaluation"),
     ] {
         let error = format!("{:#}", write_repair_job("toy-1", file, &results).unwrap_err());
         assert!(error.contains(expected), "{expected}: {error}");

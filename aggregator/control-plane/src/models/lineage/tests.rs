@@ -167,7 +167,7 @@ async fn continued_model_inherits_its_predecessors_datasets() {
     assert_eq!((&found.models[..], found.answers.len()), (&expected[..], 0));
     let text = text::format_uses(&found);
     for expected_text in
-        ["in 2 models and 0 answers", "from old: given to researcher/ada on 1970-01-02"]
+        ["in 2 models and 0 answers", "from old: exported to researcher/ada on 1970-01-02"]
     {
         assert!(text.contains(expected_text), "{text}");
     }

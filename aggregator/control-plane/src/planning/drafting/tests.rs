@@ -123,7 +123,7 @@ fn the_job_has_the_bounds_and_values_that_agencies_publish() {
 fn drafting_errors_give_the_reason() {
     let entries = ["ua", "dl"].map(|agency| entry(agency, Some(""), "record"));
     let error = draft_job(&draft_request("late"), &entries).unwrap_err();
-    assert!(error.starts_with("2 agencies describe \"late\""), "{error}");
+    assert!(error.starts_with("too few agencies (2) describe the column \"late\""), "{error}");
     let entries =
         ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port_column_toml("\"x\"")), "record"));
     let error = draft_job(&draft_request("lat"), &entries).unwrap_err();
@@ -203,7 +203,7 @@ fn decisions_are_printed_with_the_options_that_change_them() {
     for line in [
         "The target \"Late\" is learned as two classes.",
         "The positive class is \"0\", not \"1\". [--positive 1]",
-        "Column \"port\" is left out: is ignored on request.",
+        "Column \"port\" is left out: it is ignored on request.",
         "Column \"tail\" is left out: hidden by ua.",
     ] {
         assert!(notes.iter().any(|note| note == line), "{line}: {notes:?}");

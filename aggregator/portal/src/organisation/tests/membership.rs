@@ -98,13 +98,13 @@ async fn a_lost_group_ends_the_work_in_its_project_and_a_lost_role_ends_all() {
         !is_open(&fixture, &project_work).await && is_open(&fixture, &work_without_project).await
     );
     let reason = fixture.store.job(&project_work.job).await.unwrap().unwrap().reason;
-    assert_eq!(reason, "cancelled by its submitter's leaving project cardio");
+    assert_eq!(reason, "cancelled by the removal of its submitter from project cardio");
     fixture.sign_in("", json!({"groups": ["ops"], "amr": ["mfa"]})).await.session();
     assert!(
         is_open(&fixture, &work_without_project).await,
         "as an operator she keeps access to her job"
     );
-    fixture.sign_in("", json!({"groups": null})).await.assert_refused("names no groups");
+    fixture.sign_in("", json!({"groups": null})).await.assert_refused("lists no groups");
     assert!(!is_open(&fixture, &work_without_project).await && is_open(&fixture, &bobs_work).await);
     let audit_log = fixture.audit_log().await;
     assert_eq!(

@@ -54,7 +54,7 @@ async fn groups_come_from_user_info_if_the_token_has_none() {
     );
 
     let fixture = start_with("userinfo = false", "userinfo_endpoint", "/userinfo").await;
-    fixture.sign_in("", json!({"groups": null})).await.assert_refused("names no groups");
+    fixture.sign_in("", json!({"groups": null})).await.assert_refused("lists no groups");
 }
 
 #[tokio::test]

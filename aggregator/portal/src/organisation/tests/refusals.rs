@@ -44,7 +44,7 @@ async fn id_token_with_invalid_claims_or_no_role_is_refused() {
     );
     for (changes, expected) in [
         (json!({"groups": ["staff", "Research"]}), "none of your groups grants a role"),
-        (json!({"groups": null}), "names no groups"),
+        (json!({"groups": null}), "lists no groups"),
         (json!({"groups": null, "_claim_names": {"groups": "a"}}), "more groups than"),
         (json!({"groups": ["ops"], "amr": ["pwd"]}), "Operators have to sign in with"),
     ] {

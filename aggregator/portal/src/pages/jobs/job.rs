@@ -127,7 +127,7 @@ fn costs(spec: &JobSpec, metrics: &anyhow::Result<JobMetrics>) -> Section {
             ),
             ("spent", spent.unwrap_or_default()),
         ])
-        .drawings(drawing.map(|svg| ("Privacy spent by round".to_owned(), svg)))
+        .drawings(drawing.map(|svg| ("Privacy budget spent by round".to_owned(), svg)))
 }
 
 /// Renders the learning curve with the first available metric of AUC, accuracy, share of variance explained, mean

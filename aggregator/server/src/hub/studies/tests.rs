@@ -267,7 +267,7 @@ async fn requester_revocation_reaches_only_agencies_that_have_the_study() {
     let job_end = tributary_store::Commit { state: job_end, ..Default::default() };
     hub.store.commit("toy-1", &job_end).await.unwrap();
     hub.check_queue().await.unwrap();
-    let end_reason = "researcher/ada, who requested it, no longer has access";
+    let end_reason = "researcher/ada, who requested the study, no longer has access";
     for expected in [&[end_reason][..], &[]] {
         hub.offer_studies().await;
         assert_eq!(end_reasons(&mut received), expected);

@@ -103,6 +103,6 @@ async fn project_studies_and_jobs_are_offered_only_to_member_agencies() {
     fixture.tick().await;
     assert_eq!(
         fixture.state("late").await,
-        (JobState::Failed, "project cardio is over".to_owned())
+        (JobState::Failed, "project cardio has ended".to_owned())
     );
 }

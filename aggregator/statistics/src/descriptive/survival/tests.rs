@@ -143,7 +143,7 @@ fn mistakes_are_refused_with_a_remedy() {
         (&[valid_formula, "--every", "1e-300"], "the limit is 200"),
         (&[valid_formula, "--every", "nan"], "positive number"),
         (&[valid_formula, "--breaks", "5,3"], "ascending"),
-        (&[valid_formula, "--weight", "arm"], "column of numbers"),
+        (&[valid_formula, "--weight", "arm"], "needs a numeric column"),
     ] {
         let error = analyse(options, &[], 1.0, &mut Random(0)).unwrap_err().to_string();
         assert!(error.contains(expected), "{options:?}: {error}");

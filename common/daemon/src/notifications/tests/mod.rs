@@ -195,7 +195,7 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
         (mail(json!({ "whole_record": true })), "cannot be sent by mail"),
         (mail(json!({ "to": "mailto:a@x.example\r\nBcc: c@x.example" })), "not a mail address"),
         (mail(json!({ "user": "u", "password_file": "p" })), "a password needs"),
-        (mail(json!({ "smtp": "x.example" })), "name the server"),
+        (mail(json!({ "smtp": "x.example" })), "the mail server's URL"),
         (mail(json!({ "user": "u", "password_file": "p", "token_file": "t" })), "either"),
         (json!({ "to": "https://x.example/SECRET", "format": "team" }), "choose json, slack"),
         (
@@ -227,7 +227,7 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
     let warnings = check(&targets(questionable, dir.path()).unwrap());
     assert_eq!(warnings.len(), 4, "{warnings:?}");
     for (warning, expected_text) in
-        warnings.iter().zip(["is unencrypted", "must hold a path", "gone", "no folder"])
+        warnings.iter().zip(["is unencrypted", "must hold a URL path", "gone", "the parent folder"])
     {
         assert!(warning.contains(expected_text) && !warning.contains("SECRET"), "{warning}");
     }

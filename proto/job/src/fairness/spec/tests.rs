@@ -33,7 +33,7 @@ fn invalid_fairness_settings_give_specific_errors() {
             "[evaluation]\nevery = 2\nstopping = { metric = \"accuracy\", patience = 1 }\n",
             "evaluation.stopping",
         ),
-        ("positive = \"1\", negative = \"0\"", "classes = [\"0\", \"1\", \"2\"]", "two values"),
+        ("positive = \"1\", negative = \"0\"", "classes = [\"0\", \"1\", \"2\"]", "binary label"),
         ("hidden = [4]", "hidden = [400]", "fairness.attribution"),
         ("mode = \"record\"", "mode = \"silo\"", "protects agencies as a whole"),
         ("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"", "no noise to protect the records"),
@@ -44,7 +44,7 @@ fn invalid_fairness_settings_give_specific_errors() {
         assert_rejected(&changed, expected);
     }
     let (unused, _) = fair.split_once("[fairness]").unwrap();
-    assert_rejected(unused, "nothing uses them");
+    assert_rejected(unused, "the groups are unused");
     let empty =
         fair.replace("{ metric = \"true_positive_rate\", by = \"sex\", difference = 0.1 }", "");
     assert_rejected(&empty, "fairness.gate");
@@ -67,7 +67,7 @@ fn repair_shrinks_the_batch_and_validates_its_settings() {
     assert!((plan(&text).batch - 0.6 * plan(&self::text("")).batch).abs() < 1e-9);
     for (from, to, expected) in [
         ("by = \"sex\"\nkeep", "by = \"race\"\nkeep", "repair.by"),
-        ("[[0.31, 1.0], [0.55, 0.4]]", "[[0.31, 1.0]]", "1 rows for the 2 groups of sex"),
+        ("[[0.31, 1.0], [0.55, 0.4]]", "[[0.31, 1.0]]", "each of the 2 groups of sex, but has 1"),
         ("0.31", "0.0", "repair.keep"),
         ("share = 0.6", "share = 0.3", "repair.share"),
         ("share = 0.6", "share = 1.1", "repair.share"),

@@ -118,7 +118,7 @@ fn a_network_has_to_fit_the_data() {
     };
     let width_error = "the inputs take 784 values per record, but the data has 783";
     assert_message(DIGITS, "count = 784", "count = 783", width_error);
-    let output_error = "gives [1, 10], but the output must be [1, 9]: one for each class";
+    let output_error = "has output shape [1, 10], but the output must be [1, 9]: one logit per class";
     assert_message(DIGITS, "\"8\", \"9\"]", "\"8\"]", output_error);
     let pixels = |count: u32| {
         format!(
@@ -134,17 +134,17 @@ fn a_network_has_to_fit_the_data() {
     assert_message(DIGITS, &pixels(784), &text("t", 784), tokens);
     let no_text = "input 0: kind = \"token\" requires [data.text]";
     assert_message(TEXT, &text("message", 20), &pixels(20), no_text);
-    let rows = "step 1 (embedding): its table has 255 rows, 256 are needed";
+    let rows = "step 1 (embedding): the embedding table needs 256 rows, but has 255";
     assert_message(TEXT, "[256, 8]", "[255, 8]", rows);
     let label = "label = { column = \"complaint\", positive = \"yes\", negative = \"no\" }\n";
     assert_message(TEXT, label, "", "data.label: is missing: a custom network needs a label");
     let block =
         "input 0 indexes an embedding table of 8 rows and reads code0, which must be a feature";
     assert_message(TABLE, "max = 7 }", "max = 8 }", block);
-    assert_message(TABLE, "count = 8 }", "count = 9 }", "its table has 8 rows, 9 are needed");
+    assert_message(TABLE, "count = 8 }", "count = 9 }", "the embedding table needs 9 rows, but has 8");
     let count = "input 0: `count` must be the number of rows in its embedding table, 2 to 1048576";
     assert_message(TABLE, ", count = 8 }", " }", count);
-    let other = "`count` is for the kind \"index\": leave it out";
+    let other = "`count` applies only to inputs of kind \"index\": remove `count`";
     assert_message(TABLE, "[1, 5] }", "[1, 5], count = 8 }", other);
 }
 
@@ -177,7 +177,7 @@ fn numeric_targets_replace_the_label_and_are_validated() {
         FORECAST,
         cost,
         category,
-        "data.features: cost is a category, which cannot be a regression target",
+        "data.features: cost is categorical, and cannot be a regression target",
     );
     let missing = "data.label: is missing: specify the column to predict; to predict numeric features, set `model.target`";
     assert_message(FORECAST, "target = \"features\"\n", "", missing);
@@ -186,7 +186,7 @@ fn numeric_targets_replace_the_label_and_are_validated() {
     let times = "intervals = [1.0]\ninputs";
     assert_message(FORECAST, "inputs", times, "model.target: cannot be combined with `intervals`");
     let output_error =
-        "gives [1, 3], but the output must have one number per target (4 in total), in any shape";
+        "has output shape [1, 3], but the output must have one number per target (4 in total), in any shape";
     let narrow = FORECAST.replace("shape = [3, 7]", "shape = [3, 6]");
     assert_message(&narrow, "[1, 7]", "[1, 6]", output_error);
     let wide = FORECAST.replace("shape = [3, 7]", "shape = [3, 10]");
@@ -205,11 +205,11 @@ fn numeric_targets_replace_the_label_and_are_validated() {
     );
     let groups = "[[data.groups]]\ncolumn = \"sex\"\nvalues = [\"f\", \"m\"]\n\n[evaluation]\n\n[fairness]\n\
                   gate = [{ metric = \"accuracy\", by = \"sex\", difference = 0.1 }]\n\n[training]";
-    assert_message(FORECAST, "[training]", groups, "fairness: needs a label of two values");
+    assert_message(FORECAST, "[training]", groups, "fairness: needs a binary label");
     let text = "text = { column = \"t\", context = 10, tokenizer = { kind = \"bytes\" } }\n";
     let features =
         &FORECAST[FORECAST.find("features = [").unwrap()..FORECAST.find("\n[model]").unwrap()];
-    assert_message(FORECAST, features, text, "model.target: is for numbers, and tokens cannot");
+    assert_message(FORECAST, features, text, "model.target: applies only to numeric data, because tokens cannot");
     let rows = "shape = [1, 10], kind = \"index\", count = 8";
     let with_embedding = autoencoder.replace(
         "op = \"linear\", x = 0, weight = \"w\", bias = \"b\"",
@@ -250,7 +250,7 @@ fn times_to_an_event_need_their_intervals() {
     assert!(error.contains("\"cox\" do, and \"graph\" with `intervals`"), "{error}");
     let intervals = "family = \"graph\"\nintervals = [4, 8]";
     let error = error_after_replacing(&with_duration, "family = \"graph\"", intervals);
-    assert!(error.contains("must be [1, 2]: one for each interval"), "{error}");
+    assert!(error.contains("must be [1, 2]: one output per interval"), "{error}");
     let two_intervals = with_duration
         .replace("family = \"graph\"", intervals)
         .replace("\"head.weight\", shape = [1, 16]", "\"head.weight\", shape = [2, 16]");
@@ -259,11 +259,11 @@ fn times_to_an_event_need_their_intervals() {
     assert!(sample(&two_intervals).1.is_time_to_event());
     let error = error_after_replacing(&two_intervals, ", duration = \"weeks\"", "");
     assert!(
-        error.contains("data.label.duration: is missing: `model.intervals` are for"),
+        error.contains("data.label.duration: is missing: `model.intervals` applies to"),
         "{error}"
     );
     assert!(
-        error_after_replacing(&two_intervals, "[4, 8]", "[8, 4]").contains("end 2 is 4 after 8")
+        error_after_replacing(&two_intervals, "[4, 8]", "[8, 4]").contains("end point 2 is 4 after 8")
     );
 }
 

@@ -52,10 +52,10 @@ fn jobs_that_do_not_fit_their_base_are_refused() {
         ("model_type = \"llama\"", "model_type = \"../x\"", "not a model type"),
         ("model.safetensors", "pytorch_model.bin", "needs config.json and weights"),
         ("task = \"causal\"", "task = \"seq2seq\"", "answer to a prompt"),
-        ("task = \"causal\"", "task = \"text_classification\"", "learn a label"),
+        ("task = \"causal\"", "task = \"text_classification\"", "pinned for classification"),
         ("positions = 131072", "positions = 1024", "reads 1024 tokens at most"),
         ("\nvocabulary = 128256", "\nvocabulary = 1000", "embeddings for 1000"),
-        ("linear_parameters = 6979321856", "linear_parameters = 9979321856", "impossible"),
+        ("linear_parameters = 6979321856", "linear_parameters = 9979321856", "inconsistent"),
     ] {
         let error = parse_with_replacement(from, to).unwrap_err();
         assert!(error.contains(expected), "{to}: {error}");

@@ -50,7 +50,7 @@ fn query_has_no_parameters_and_its_sum_decodes_to_the_answer() {
     let (low, high) = within.unwrap();
     assert_eq!((value, low < 4000.0 && 4000.0 < high), (Some(4000.0), true));
     let error = job.answer(&packed[1..], 5).unwrap_err().to_string();
-    assert!(error.contains("are not the 3 sums"), "{error}");
+    assert!(error.contains("cannot be decoded as the query's 3 sums"), "{error}");
     let error = training(JOB).answer(&packed, 5).unwrap_err().to_string();
     assert!(error.contains("is not a query"), "{error}");
 }

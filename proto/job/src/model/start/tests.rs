@@ -249,12 +249,12 @@ fn another_job_state_or_quorum_is_refused() {
     let old = predecessor_fixture(JOB);
     let next = old.continuation_manifest(JOB);
     let fresh = manifest(JOB);
-    assert!(old.verification_error(&fresh).contains("names none"));
+    assert!(old.verification_error(&fresh).contains("not specified in the new job's manifest"));
     let other = predecessor_fixture(&JOB.replace("rounds = 10", "rounds = 11"));
     let error = Predecessor::verify(&next, other.manifest_bytes(), &other.certificate)
         .unwrap_err()
         .to_string();
-    assert!(error.contains("not the manifest of job"), "{error}");
+    assert!(error.contains("manifest does not belong to job"), "{error}");
     // A different state of the same job, also validly signed.
     let mut later = old.state.clone();
     later.completed += 1;

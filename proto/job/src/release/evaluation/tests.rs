@@ -157,7 +157,7 @@ fn state_with_a_forged_evaluation_history_is_rejected() {
     let mut further = ended.clone();
     further.completed += 1;
     let error = plan.check_evaluations(&further).unwrap_err().to_string();
-    assert!(error.contains("had ended the job"), "{error}");
+    assert!(error.contains("evaluation that ended the job"), "{error}");
     let without = self::job("");
     let mut foreign = without.initial_state();
     foreign.evaluations = good.evaluations.clone();

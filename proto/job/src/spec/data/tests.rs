@@ -49,10 +49,10 @@ fn numeric_count_and_weighted_labels_parse_or_explain_the_error() {
         assert_eq!(serde_json::from_str::<LabelSpec>(&json).unwrap(), wanted);
     }
     for (label, message) in [
-        ("", "A number: label = { column = \"y\", min = 0, max = 250 }"),
-        (", max = 4", "a number needs both of its public bounds"),
-        (", counts = true", "need a maximum per record"),
-        (", counts = true, min = 2, max = 4", "counts begin at 0"),
+        ("", "Numeric: label = { column = \"y\", min = 0, max = 250 }"),
+        (", max = 4", "a numeric label needs both of its public bounds"),
+        (", counts = true", "needs a maximum per record"),
+        (", counts = true, min = 2, max = 4", "a count label starts at 0"),
         (", min = 0, max = 4, exposure = \"days\"", "needs counts = true"),
         (", positive = \"1\", max = 4", "needs either positive"),
     ] {
@@ -135,7 +135,7 @@ fn invalid_labels_features_and_person_settings_are_rejected() {
     let many: Vec<String> = (0..1001).map(|i| format!("\"{i}\"")).collect();
     let many = format!(r#"label = {{ column = "y", classes = [{}] }}"#, many.join(","));
     for (from, to, expected) in [
-        (label, r#"label = { column = "y" }"#, "what is in \"y\"?"),
+        (label, r#"label = { column = "y" }"#, "specify the label type of column \"y\""),
         (label, r#"label = { column = "y", negative = "1" }"#, "either"),
         (label, r#"label = { column = "y", positive = " " }"#, "is empty"),
         (
@@ -215,11 +215,11 @@ fn long_or_padded_names_are_rejected_before_blocks_are_expanded() {
     assert!(validate_prefix("px").is_ok());
     assert!(validate_prefix(&"a".repeat(3_000_000)).unwrap_err().problem.contains("at most 256"));
     for bad in [" px", "px ", "px\u{a0}"] {
-        assert!(validate_prefix(bad).unwrap_err().problem.contains("blanks"), "{bad:?}");
+        assert!(validate_prefix(bad).unwrap_err().problem.contains("whitespace"), "{bad:?}");
     }
     let mut spec = DataSpec::new(label.clone(), vec![block("p")]);
     spec.person_column = Some("who ".into());
-    assert!(spec.validate().unwrap_err().problem.contains("blanks"));
+    assert!(spec.validate().unwrap_err().problem.contains("whitespace"));
     let long = "v".repeat(257);
     let values = FeatureSpec::Category { column: "c".into(), values: vec![long.clone()] };
     assert!(DataSpec::new(label, vec![values]).validate().is_err());
@@ -252,7 +252,7 @@ fn text_has_a_context_a_tokenizer_and_no_columns() {
     let listed = r#"text = { column = "t", context = 8, tokenizer = { kind = "characters", characters = "ab\n" } }"#;
     assert_eq!(parse(listed).unwrap().output_width(), 4);
     for (text, message) in [
-        (listed.replace("ab\\n", "ab"), "a line feed must be among them"),
+        (listed.replace("ab\\n", "ab"), "must include a line feed"),
         (listed.replace("ab\\n", "aab\\n"), "characters must be distinct"),
         (listed.replace("context = 8", "context = 7"), "between 8 and"),
         (listed.replace("context = 8", "context = 9000"), "between 8 and"),
@@ -261,7 +261,7 @@ fn text_has_a_context_a_tokenizer_and_no_columns() {
             format!(
                 "features = [{{ kind = \"block\", prefix = \"p\", count = 1, min = 0.0, max = 1.0 }}]\n{listed}"
             ),
-            "leave features out",
+            "remove data.features",
         ),
         (String::new(), "data.label: is missing"),
         ("features = []".into(), "data.label: is missing"),
@@ -281,9 +281,9 @@ fn time_to_event_label_needs_a_separate_duration_column() {
     assert_eq!(spec.label, LabelSpec::time_to_event("y", "1", "0", "months"));
     assert_eq!(spec.output_width(), 1);
     for (from, to, message) in [
-        ("\"months\"", "\"y\"", "the label's own column"),
+        ("\"months\"", "\"y\"", "already the label column"),
         ("\"months\"", "\"x\"", "x is the duration"),
-        ("\"months\"", "\" months\"", "blanks around"),
+        ("\"months\"", "\" months\"", "leading or trailing whitespace"),
         ("positive = \"1\", negative = \"0\"", "classes = [\"a\", \"b\"]", "needs a binary label"),
     ] {
         let error = parse(&text.replace(from, to)).unwrap_err();

@@ -85,10 +85,10 @@ fn query_job_file_rejects_training_sections() {
         format!("{QUERY_JOB}\n[{name}]{body}\n")
     };
     for (text, message) in [
-        (section("data"), "data: is for jobs that train a model"),
-        (section("model"), "model: is for jobs that train a model"),
-        (section("training"), "training: is for jobs that train a model"),
-        (format!("{QUERY_JOB}\n[evaluation]\n"), "evaluation: is for jobs that train a model"),
+        (section("data"), "data: applies only to training jobs"),
+        (section("model"), "model: applies only to training jobs"),
+        (section("training"), "training: applies only to training jobs"),
+        (format!("{QUERY_JOB}\n[evaluation]\n"), "evaluation: applies only to training jobs"),
         (
             QUERY_JOB.replace("\"record\"", "\"none\""),
             "privacy: a query sets only mode \"record\" and delta",

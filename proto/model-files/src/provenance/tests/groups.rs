@@ -17,7 +17,7 @@ fn release_has_group_metrics_and_a_failed_gate_needs_a_waiver() {
     };
     let found = findings(&release(failed()));
     assert!(
-        matches!(&found[..], [finding] if finding.contains("did not pass its job's gate")),
+        matches!(&found[..], [finding] if finding.contains("did not pass its job's fairness gate")),
         "{found:?}"
     );
 

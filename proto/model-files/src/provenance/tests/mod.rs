@@ -174,7 +174,7 @@ fn each_file_that_is_changed_missing_added_or_swapped_is_named() {
     }
     let mut files = golden.clone();
     files.insert("notes.txt".to_owned(), b"trust me".to_vec());
-    assert_eq!(findings(&files), ["notes.txt: added: it was not signed"]);
+    assert_eq!(findings(&files), ["notes.txt: added after the release was signed"]);
 }
 
 /// A signer can sign anything, so the files must also be consistent with each other.

@@ -141,7 +141,7 @@ fn invalid_source_statements_are_rejected() {
         (other(|statement| statement.agency = "east".into()), "\"east\": not signed"),
         (other(|statement| statement.agency = "mars".into()), "\"mars\": not an agency"),
         (other(|statement| statement.job = "ab".repeat(32)), "\"north\": signed for another job"),
-        (other(|statement| statement.dataset = "e".into()), "about a dataset other than"),
+        (other(|statement| statement.dataset = "e".into()), "names a dataset other than"),
         (SignedSource { card: Some("{}".into()), ..good.clone() }, "its card does not match"),
     ] {
         let error = error(source);

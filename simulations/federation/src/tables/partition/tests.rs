@@ -139,7 +139,7 @@ fn rows_of_one_person_share_a_split_and_an_agency() {
         assert_eq!(writer_agency_pairs == 8, is_at_one_agency, "{by:?}: {writers_by_agency:?}");
     }
     let error = run_partition(10, column("writer")).unwrap_err();
-    assert!(error.contains("of 10 persons none can be held out"), "{error}");
+    assert!(error.contains("none of the 10 persons can be held out"), "{error}");
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn an_agency_gets_the_value_that_is_its_name() {
     // An agency whose name matches no value gets the remaining values.
     let (offices, notes) = run_partition(&["x", "kiel", "essen", "ulm", "koeln"]).unwrap();
     assert_eq!(offices, ["Bad Ems", "kiel", "ESSEN essen", "ulm", "K\u{f6}ln"]);
-    let line = "values of \"office\" that are not the agency's name: x has \"Bad Ems\"";
+    let line = "values of \"office\" that differ from the name of their assigned agency: x has \"Bad Ems\"";
     assert_eq!(notes, [line]);
     let error = run_partition(&["x", "z", "kiel", "essen", "ulm", "koeln"]).unwrap_err();
     assert!(error.contains("has 5 values for 6 agencies: use at most 5"), "{error}");
@@ -340,7 +340,7 @@ fn validation_errors_name_the_field_and_its_constraint() {
     assert_eq!((job.agencies[0].as_str(), job.agencies.len()), ("a0001", 1200));
     for (text, expected) in [
         ("agencies = 2", "partition.agencies: must be between 3"),
-        ("test = \"/\"", "/: a table is one file (such as CSV, Parquet or Excel)"),
+        ("test = \"/\"", "/: a table must be one file (such as CSV, Parquet or Excel)"),
         ("test = \"u.csv\"\ntest_share = 0.1", "either test or test_share"),
         ("test = \"t.csv\"", "partition.test: is the table that agencies train on"),
         ("test_share = 1.0", "partition.test_share: must be between 0 and 1"),

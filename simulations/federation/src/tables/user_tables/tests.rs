@@ -145,7 +145,7 @@ fn settings_resolve_formats_that_cannot_be_detected() {
     }
     let thousands = "größe;stadt;zahl;ereignis;tage\n1;Ulm;1.204;1;3\n2;Ulm;950;0;4\n";
     let problem = read_as(thousands, "").unwrap_err();
-    assert!(problem.contains("column \"zahl\": 1,234 or 1.234 may be thousands"), "{problem}");
+    assert!(problem.contains("column \"zahl\": the separator in 1,234 or 1.234 may be a thousands"), "{problem}");
     assert!(problem.ends_with("in the scenario, under [tables]"), "{problem}");
     for (mark, number) in [(",", ",1204,"), (".", ",1.204,")] {
         let table = read_as(thousands, &format!("decimal = \"{mark}\"")).unwrap();
@@ -221,7 +221,7 @@ fn read_errors_recommend_scenario_settings() {
         (b"\x80\x05\x95\0\0\n".to_vec(), "a Python pickle: write the table as Parquet or CSV"),
         (
             PLAIN.replacen("größe", "weight", 1).into_bytes(),
-            "; there are \"weight\", \"stadt\", \"zahl\"",
+            "; the columns are \"weight\", \"stadt\", \"zahl\"",
         ),
     ] {
         let problem = read("csv", &content, "").unwrap_err();
@@ -262,7 +262,7 @@ fn a_users_own_tables_are_copied_and_never_changed() {
     assert!(copy.root().join("isle/test.csv").is_file());
     let same = user_tables.prepare_data(&job, DataDir::new(dir.path().join("data/../own")), true);
     let problem = same.unwrap_err().to_string();
-    assert!(problem.contains("your own tables: name another --out"), "{problem}");
+    assert!(problem.contains("your input tables: choose another --out"), "{problem}");
     assert_eq!(fs::read_to_string(root.join("isle/train.csv")).unwrap(), PLAIN);
     let file = UserTables::new(root.join("test.csv"), TableFormat::default());
     let problem = file.check(&job.agencies).unwrap_err().to_string();

@@ -75,7 +75,7 @@ fn convolutions_have_the_sizes_of_pytorch() {
             json!({ "stride": [2, 0] }),
             "`stride` is [2, 0]: needs one number for each of 2 dimensions, each at least 1",
         ),
-        (json!({ "output_padding": [1, 1] }), "for transposed convolutions: leave it out"),
+        (json!({ "output_padding": [1, 1] }), "only to transposed convolutions: remove it"),
         (json!({ "groups": 2 }), "a weight of [8, 16, 3, 3] with `groups` = 2 does not match 16"),
         (json!({ "groups": 0 }), "with `groups` = 0 does not match 16 input channels"),
         (json!({ "transposed": true }), "does not match 16 input channels"),
@@ -99,7 +99,7 @@ fn convolutions_have_the_sizes_of_pytorch() {
         image,
         bias,
         conv(json!({ "bias": "b" })),
-        "tensor \"b\" is [9], [8] is needed",
+        "tensor \"b\" has shape [9], expected [8]",
     );
     assert_rejected(
         &[&[1, 16]],
@@ -111,7 +111,7 @@ fn convolutions_have_the_sizes_of_pytorch() {
         image,
         &[("w", &[8])],
         conv(json!({})),
-        "its weight is [8]: needs [out, channels",
+        "`weight` has shape [8], expected [out, channels",
     );
 }
 
@@ -142,11 +142,11 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
         (json!({ "size": [60, 2] }), "windows of [60, 2] do not fit into [1, 16, 50, 32]"),
         (
             json!({ "size": [3, 3], "padding": [2, 1] }),
-            "`padding` must be at most half of a window",
+            "`padding` must be at most half of the window size",
         ),
-        (json!({ "size": [3, 3], "without_padding": true }), "is for mean pooling: leave it out"),
+        (json!({ "size": [3, 3], "without_padding": true }), "applies only to mean pooling: remove it"),
         (json!({ "to": [5, 7], "size": [2, 2] }), "leave out either `to` or all of `size`"),
-        (json!({ "to": [5, 0] }), "[5, 0] has a size of 0"),
+        (json!({ "to": [5, 0] }), "[5, 0] has a dimension of size 0"),
     ] {
         assert_rejected(image, &[], pool(extra_fields), expected);
     }
@@ -158,7 +158,7 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
         image,
         &[],
         corners,
-        "`align_corners` is not for `nearest`: leave out `align_corners`",
+        "`align_corners` does not apply to `nearest`: remove `align_corners`",
     );
     let pad = |by: &[u32]| json!({ "op": "pad", "x": 0, "by": by });
     assert_shape(image, &[], pad(&[1, 2, 3, 4]), &[1, 16, 57, 35]);
@@ -186,7 +186,7 @@ fn products_need_matrices_that_fit() {
         &[&[1, 5]],
         &[("w", &[7]), ("b", &[7])],
         linear,
-        "needs a value [.., in] and a weight",
+        "needs an input of shape [.., in] and a weight",
     );
 
     let matmul = json!({ "op": "matmul", "x": 0, "y": 1 });
@@ -201,7 +201,7 @@ fn products_need_matrices_that_fit() {
         &[&[1, 3, 5], &[1]],
         &[],
         matmul.clone(),
-        "needs values [.., n, k] and [.., k, m]",
+        "needs operands of shapes [.., n, k] and [.., k, m]",
     );
     assert_rejected(
         &[&[1, 3, 2, 5], &[1, 4, 5, 2]],
@@ -222,19 +222,19 @@ fn products_need_matrices_that_fit() {
         &[&[1, 9, 5]],
         tensors,
         recurrent("gru"),
-        "is [12, 3]: needs [3 * width, width]",
+        "has shape [12, 3], expected [3 * width, width]",
     );
     assert_rejected(
         &[&[1, 9, 4]],
         tensors,
         recurrent("lstm"),
-        "`input_weight` is [12, 5], [12, 4] is needed",
+        "`input_weight` has shape [12, 5], expected [12, 4]",
     );
     assert_rejected(
         &[&[1, 9]],
         tensors,
         recurrent("lstm"),
-        "the input is [1, 9]: needs [n, time_steps, in]",
+        "the input has shape [1, 9], expected [n, time_steps, in]",
     );
 }
 
@@ -256,7 +256,7 @@ fn norms_scale_channels_or_the_last_dimensions() {
         ("group", json!({ "groups": 0 }), "6 channels cannot be split into 0 equal groups"),
         ("group", json!({ "groups": 2, "dims": 2 }), "`dims` is for `layer` and `rms`"),
         ("layer", json!({ "groups": 2 }), "`groups` is for `group` norms only: remove `groups`"),
-        ("layer", json!({}), "tensor \"w\" is [6], [5] is needed"),
+        ("layer", json!({}), "tensor \"w\" has shape [6], expected [5]"),
         ("layer", json!({ "dims": 0 }), "`dims` is 0: must be from 1 to the 4 dimensions"),
         ("layer", json!({ "dims": 5 }), "`dims` is 5"),
         ("rms", json!({ "bias": "w" }), "has no `bias`: leave it out"),
@@ -268,7 +268,7 @@ fn norms_scale_channels_or_the_last_dimensions() {
         &[&[1]],
         weight,
         norm("group", json!({ "groups": 1 })),
-        "reads [1]: needs [n, channels",
+        "the input has shape [1], expected [n, channels",
     );
 }
 
@@ -303,14 +303,14 @@ fn attention_needs_queries_keys_and_values_that_fit() {
         &flat,
         &[],
         attention(json!({})),
-        "needs three values of two dimensions or more",
+        "`q`, `k` and `v` need at least two dimensions each",
     );
     let large: [&[u32]; 4] = [&[1, 7, 4], &[1, 9, 4], &[1, 9, 3], &[1, 2, 7, 9]];
     assert_rejected(
         &large,
         &[],
         attention(json!({ "mask": 3 })),
-        "a mask of [1, 2, 7, 9] does not fit",
+        "a mask of shape [1, 2, 7, 9] does not match",
     );
 }
 
@@ -359,7 +359,7 @@ fn reshaping_steps_infer_shapes_and_reject_mismatches() {
             json!({ "op": "cat", "x": [0, 1], "dim": 1 }),
             "may differ only in the size of dimension 1",
         ),
-        (json!({ "op": "cat", "x": [], "dim": 1 }), "joins no values: name at least one"),
+        (json!({ "op": "cat", "x": [], "dim": 1 }), "`x` must list at least one value"),
         (json!({ "op": "expand", "x": 0, "to": [1, 6, 8] }), "only sizes of 1 can be repeated"),
         (
             json!({ "op": "reduce", "x": 0, "f": "max", "dims": [] }),
@@ -393,11 +393,11 @@ fn elementwise_steps_broadcast_and_validate_their_operands() {
     assert_shape(x, &[], json!({ "op": "constant", "shape": [2, 3], "values": [1.5] }), &[2, 3]);
     assert_shape(x, &[], json!({ "op": "constant", "shape": [], "values": [1.5] }), &[]);
     for (step, expected) in [
-        (json!({ "op": "map", "x": 0, "f": "pow" }), "`with` has 0 numbers, this function takes 1"),
-        (json!({ "op": "map", "x": 0, "f": "clamp" }), "this function takes 1 or 2"),
+        (json!({ "op": "map", "x": 0, "f": "pow" }), "`with` has length 0, but this function requires length 1"),
+        (json!({ "op": "map", "x": 0, "f": "clamp" }), "this function requires length 1 or 2"),
         (
             json!({ "op": "map", "x": 0, "f": "relu", "with": [1.0] }),
-            "has 1 numbers, this function takes 0",
+            "has length 1, but this function requires length 0",
         ),
         (json!({ "op": "combine", "x": 0, "f": "add" }), "give exactly one of `y` and `number`"),
         (json!({ "op": "combine", "x": 0, "f": "add", "y": 1, "number": 1.0 }), "exactly one of"),
@@ -405,14 +405,14 @@ fn elementwise_steps_broadcast_and_validate_their_operands() {
             json!({ "op": "combine", "x": 0, "f": "add", "y": 2 }),
             "[1, 6, 4] and [1, 5] cannot be broadcast",
         ),
-        (json!({ "op": "fill", "x": 0, "mask": 1 }), "fills with a value or a number"),
+        (json!({ "op": "fill", "x": 0, "mask": 1 }), "needs one fill value"),
         (
             json!({ "op": "dropout", "x": 0, "share": 1.0 }),
             "the dropout rate is 1: must be at least 0 and",
         ),
         (
             json!({ "op": "constant", "shape": [2, 3], "values": [1.5, 2.5] }),
-            "2 numbers for [2, 3]",
+            "2 numbers do not match the shape [2, 3]",
         ),
     ] {
         assert_rejected(x, &[], step, expected);
@@ -422,7 +422,7 @@ fn elementwise_steps_broadcast_and_validate_their_operands() {
     let steps = vec![toml::from_str(step).unwrap()];
     let network = Graph { steps, ..network(json!([{ "shape": [1, 3] }]), &[], json!([])) };
     let error = network.shapes().unwrap_err().to_string();
-    assert!(error.contains("`with` has inf: must be finite"), "{error}");
+    assert!(error.contains("`with` must be finite, but contains inf"), "{error}");
 }
 
 #[test]
@@ -451,7 +451,7 @@ fn embedding_indices_allow_lookup_but_no_arithmetic() {
         let problem = infer_shapes(steps, &[("w", &[8, 5])]).unwrap_err();
         assert!(problem.contains(expected), "{expected}\n{problem}");
     };
-    check_rejection(joined, "step 8 (embedding): its table has 8 rows, 9 are needed");
+    check_rejection(joined, "step 8 (embedding): the embedding table needs 9 rows, but has 8");
     check_rejection(
         json!([embedding(2)]),
         "value 2 does not hold embedding indices: read an input of the",
@@ -470,7 +470,7 @@ fn embedding_indices_allow_lookup_but_no_arithmetic() {
     );
     let weight = json!([{ "op": "embedding", "x": 0, "weight": "w" }]);
     let problem = infer_shapes(weight, &[("w", &[8])]).unwrap_err();
-    assert!(problem.contains("its weight is [8]: needs [rows, width]"), "{problem}");
+    assert!(problem.contains("`weight` has shape [8], expected [rows, width]"), "{problem}");
 }
 
 #[test]
@@ -492,12 +492,12 @@ fn forward_references_and_unused_parts_are_rejected() {
     let (_, problem) = shape_error(json!([]), &[]);
     assert!(problem.contains("the network has no steps"), "{problem}");
     let (field, problem) = shape_error(json!([relu(0)]), &[("w", &[3])]);
-    assert_eq!((&*field, &*problem), ("model.tensors", "\"w\": no step reads it: leave it out"));
+    assert_eq!((&*field, &*problem), ("model.tensors", "\"w\" is not used by any step: remove the tensor"));
     let (field, problem) = shape_error(json!([relu(0)]), &[("w", &[3, 0])]);
-    assert_eq!((&*field, &*problem), ("model.tensors", "\"w\": [3, 0] has a size of 0"));
+    assert_eq!((&*field, &*problem), ("model.tensors", "\"w\": [3, 0] has a dimension of size 0"));
     for (shape, expected) in [
         (json!([4]), "input 0: [4] must begin with a batch dimension of 1"),
-        (json!([1, 0]), "has a size of 0"),
+        (json!([1, 0]), "has a dimension of size 0"),
         (json!([1, u32::MAX, u32::MAX, 2]), "too many elements"),
         (json!([1, 1, 1, 1, 1, 1, 1, 1, 1]), "9 dimensions; the maximum is 8"),
     ] {

@@ -97,7 +97,7 @@ fn query_is_read_as_a_table_and_cannot_modify_data() {
     let missing = error("SELECT id, ill FROM t");
     assert!(missing.contains("columns.x"), "{missing}");
     let duplicate_error = error("SELECT x, x, ill FROM t");
-    assert!(duplicate_error.contains("two columns \"x\""), "{duplicate_error}");
+    assert!(duplicate_error.contains("two columns named \"x\""), "{duplicate_error}");
     for (query, expected_text) in [
         ("SELECT x, ill FROM t; DROP TABLE t", "42601"),
         ("DELETE FROM t RETURNING x, ill", "SQLSTATE"),
