@@ -492,7 +492,7 @@ impl Engine {
 
     /// Ends a query that was running when the process stopped. Queries are not resumed.
     pub fn end_interrupted(&mut self, now: &Now, stored: &StoredJob) -> Vec<Output> {
-        self.end_stored(now, stored, "the node restarted while it ran")
+        self.end_stored(now, stored, "the node restarted while the query was running")
     }
 
     /// Ends a stored job that has not been resumed, with the given outcome.
@@ -667,15 +667,15 @@ impl Engine {
                 if let Some(conflict) = job.completion_conflict(end) {
                     out.push(Output::Note(conflict.clone()));
                     outcome =
-                        format!("stopped, and not completed as the aggregator says: {conflict}");
+                        format!("stopped, although the aggregator reports the job as completed: {conflict}");
                 } else if job.missed_final_rounds(end) {
-                    outcome += "; this node did not see the last rounds and cannot check that";
+                    outcome += "; this node did not see the last rounds and cannot verify this outcome";
                 }
                 job.manifest().spec.name.clone()
             }
             // The end of a job that could not be resumed unblocks this node.
             None if self.unresumable_jobs.iter().any(|unresumable| unresumable.job == end.job) => {
-                outcome += "; this node could not resume it and cannot check that";
+                outcome += "; this node could not resume the job and cannot verify this outcome";
                 // This phrase takes the place of the job's name in the log message.
                 "that could not be resumed".to_owned()
             }

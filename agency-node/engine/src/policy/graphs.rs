@@ -38,13 +38,13 @@ impl Policy {
         };
         let (is_private, is_listed) = (spec.privacy.mode.is_private(), self.lists_network(spec));
         if !is_listed && self.graphs.is_some() {
-            return refuse(", which is not listed");
+            return refuse(" is not listed in the policy's `graphs`");
         }
         if !is_listed && !is_private {
-            return refuse(" without noise, which needs to be listed");
+            return refuse(" must be listed in the policy's `graphs` to train without noise");
         }
         if !is_private && job.manifest().start.is_some() {
-            return refuse(" without noise, which may not start from another job's model");
+            return refuse(" may not start from another job's model when it trains without noise");
         }
         Ok(())
     }

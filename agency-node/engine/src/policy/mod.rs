@@ -330,7 +330,7 @@ impl Policy {
         let (version, minimum) = (job.manifest().version, self.min_manifest_version);
         if version < minimum {
             let text =
-                format!("manifest version {version}; the policy requires at least {minimum}");
+                format!("the job has manifest version {version}; the policy requires at least {minimum}");
             return refuse(RefusalCode::PolicyMode, text);
         }
         self.check_model(job)?;
@@ -378,7 +378,7 @@ impl Policy {
         }
         if spec.privacy.mode.is_private() && spec.privacy.delta > self.max_delta {
             let text = format!(
-                "delta {:e}; the policy allows at most {:e}",
+                "the job has delta {:e}; the policy allows at most {:e}",
                 spec.privacy.delta, self.max_delta
             );
             return refuse(RefusalCode::PolicyDelta, text);
@@ -388,7 +388,7 @@ impl Policy {
         match epsilon {
             Some(e) if e.epsilon > self.max_epsilon_per_job => {
                 let text = format!(
-                    "{:.3}; the policy allows at most {}",
+                    "the job costs epsilon {:.3}; the policy allows at most {}",
                     e.epsilon, self.max_epsilon_per_job
                 );
                 refuse(RefusalCode::PolicyEpsilon, text)
@@ -422,7 +422,7 @@ impl Policy {
         if job.spec().query.is_none() && !self.model_families.iter().any(|f| f == family) {
             return Err(Refusal::new(
                 RefusalCode::PolicyOperation,
-                format!("model family {family}"),
+                format!("model family {family} is not in model_families"),
             ));
         }
         self.check_network(job)?;
@@ -439,39 +439,39 @@ impl Policy {
         let parameters = plan.full_layout().total() as u64;
         if parameters > self.max_parameters {
             let text = format!(
-                "{parameters} parameters; the policy allows at most {}",
+                "the model has {parameters} parameters; the policy allows at most {}",
                 self.max_parameters
             );
             return refuse(text);
         }
         if plan.rounds > self.max_rounds {
             let text =
-                format!("{} rounds; the policy allows at most {}", plan.rounds, self.max_rounds);
+                format!("the job has {} rounds; the policy allows at most {}", plan.rounds, self.max_rounds);
             return refuse(text);
         }
         let epochs = spec.training.local.map_or(0, |local| local.epochs);
         if epochs > self.max_local_epochs {
             let text = format!(
-                "{epochs} local epochs; the policy allows at most {}",
+                "the job has {epochs} local epochs; the policy allows at most {}",
                 self.max_local_epochs
             );
             return refuse(text);
         }
         let sums = plan.main().vector_len;
         if spec.query.is_some() && sums > self.max_cells {
-            return refuse(format!("{sums} sums; the policy allows at most {}", self.max_cells));
+            return refuse(format!("the query has {sums} sums; the policy allows at most {}", self.max_cells));
         }
         let memory = resources::peak_memory_mib(job, self);
         if memory > self.max_memory_mib {
             return refuse(format!(
-                "{memory} MiB of memory; the policy allows at most {}",
+                "the job needs {memory} MiB of memory; the policy allows at most {}",
                 self.max_memory_mib
             ));
         }
         let disk = resources::disk_mib(job);
         if disk > self.max_disk_mib {
             return refuse(format!(
-                "{disk} MiB of disk; the policy allows at most {}",
+                "the job needs {disk} MiB of disk; the policy allows at most {}",
                 self.max_disk_mib
             ));
         }

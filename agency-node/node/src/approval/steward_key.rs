@@ -50,7 +50,7 @@ pub enum KeyFileError {
     #[error(transparent)]
     File(FileError),
     /// Other users can read the file.
-    #[error("{0}: `agency-node steward remove` revokes this key, and `steward add` makes another")]
+    #[error("{0}: `agency-node steward remove` revokes this key, and `steward add` creates a new key")]
     Exposed(FileError),
     /// Not a key file.
     #[error("{path} is not a steward's key file: {problem}")]
@@ -76,7 +76,7 @@ pub enum KeyFileError {
     },
     /// The passphrase is too short.
     #[error(
-        "the passphrase has {found} bytes, at least {MIN_PASSPHRASE_BYTES} are needed; --no-passphrase leaves the key file \
+        "the passphrase has {found} bytes, but at least {MIN_PASSPHRASE_BYTES} are needed; --no-passphrase leaves the key file \
          unencrypted, readable only by its owner"
     )]
     Short {
@@ -150,9 +150,9 @@ impl Fields {
     fn parse(text: &str, path: &str) -> Result<Self, KeyFileError> {
         let malformed = |problem: &str| malformed(path, problem);
         // The parser's error message could quote a secret.
-        let fields: Self = toml::from_str(text).map_err(|_| malformed("it cannot be read"))?;
+        let fields: Self = toml::from_str(text).map_err(|_| malformed("the file cannot be parsed"))?;
         if fields.tributary_steward_key != VERSION {
-            return Err(malformed("its version is not supported"));
+            return Err(malformed("the file format version is not supported"));
         }
         crate::consent::check_steward_name(&fields.name)
             .map_err(|error| malformed(&error.to_string()))?;
@@ -225,13 +225,13 @@ impl StewardKey {
         let fields = Fields::parse(text, path)?;
         let pkcs8 = match (&fields.secret, &fields.sealed, passphrase) {
             (Some(secret), None, _) => {
-                Zeroizing::new(hex::decode(secret).map_err(|_| malformed("not hex"))?)
+                Zeroizing::new(hex::decode(secret).map_err(|_| malformed("a field is not valid hexadecimal"))?)
             }
             (None, Some(_), None) => return Err(KeyFileError::Sealed { path: path.to_owned() }),
             (None, Some(sealed), Some(passphrase)) => {
                 decrypt(&fields, sealed, passphrase, &malformed, path)?
             }
-            _ => return Err(malformed("it must hold exactly one key, encrypted or plain")),
+            _ => return Err(malformed("the file must hold exactly one key, encrypted or plain")),
         };
         let identity = Identity::from_pkcs8(&pkcs8).map_err(|e| malformed(&e.to_string()))?;
         let public =
@@ -253,7 +253,7 @@ fn decrypt(
     if !ITERATION_RANGE.contains(&sealed.iterations) {
         return Err(malformed("invalid number of iterations"));
     }
-    let bytes = |text: &str| hex::decode(text).map_err(|_| malformed("not hex"));
+    let bytes = |text: &str| hex::decode(text).map_err(|_| malformed("a field is not valid hexadecimal"));
     let nonce: [u8; 12] =
         bytes(&sealed.nonce)?.try_into().map_err(|_| malformed("invalid nonce length"))?;
     let key = derive_key(passphrase, &bytes(&sealed.salt)?, sealed.iterations)?;

@@ -30,9 +30,9 @@ use crate::state::storage::{self, Storage, StorageError};
 use crate::state::{audit, halt};
 
 /// Why jobs end when a backup is restored: the cause that is stored with each job, and the explanation that is printed
-/// for each job. Here and in the audit log, "put back" means restored.
+/// for each job. In the audit log, "put back" means restored.
 const RESTORE_END_REASONS: (&str, &str) =
-    ("a backup was put back", "backups do not contain its keys");
+    ("a backup was restored", "backups do not contain the job's keys");
 
 /// Copy the state while the daemon runs, or restore a copy.
 #[derive(Debug, Subcommand)]
@@ -92,7 +92,7 @@ impl Backup {
                     );
                 }
                 println_hint!(
-                    "later spending is not in this backup: also keep the output of `agency-node budget export` off \
+                    "privacy budget that is spent later is not in this backup: also keep the output of `agency-node budget export` off \
                      this machine"
                 );
                 Ok(())
@@ -155,7 +155,7 @@ async fn restore(
     let has_head = LedgerHeadFile::in_dir(path).read()?.is_some();
     ensure!(
         has_head || later_charges.book.is_some() || later_charges.write_off,
-        "a backup does not record what was spent after it was made, and book.head, which would show that, is not in \
+        "a backup does not record the privacy budget spent after it was made, and book.head, which would show that spending, is not in \
          {}. Name the newest export of the budget ledger with --book; if there is none from after the last job, \
          --write-off counts every budget as spent. Nothing was changed",
         path.display()
@@ -201,14 +201,14 @@ async fn restore(
     }
     let missing_entries_error =
         reconciled.context("the budget ledger was not brought up to date")?;
-    println!("{} is as it was when the backup was made", path.display());
-    println!("  made by version {} at {}", contents.software, contents.date());
+    println!("{} was restored from the backup", path.display());
+    println!("  backup made by version {} at {}", contents.software, contents.date());
     println!(
         "  repeat any registrations, withdrawals, key pins and decisions made after the backup (`dataset`, `peers`, \
          `steward`, `study`)"
     );
     if let Some(missing_entries_error) = missing_entries_error {
-        println!("the node does not start yet: {missing_entries_error}");
+        println!("the node cannot start yet: {missing_entries_error}");
         return Ok(());
     }
     if dir.credentials(&dir.config()?).is_err() {

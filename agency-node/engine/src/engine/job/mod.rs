@@ -303,16 +303,16 @@ pub(super) fn resolve_participation<'a>(
     let (manifest, spec) = (job.manifest(), job.spec());
     let not_in_roster = |text: &str| Refusal::new(RefusalCode::NotInRoster, text);
     let own_index =
-        manifest.index_of(&setup.agency).ok_or_else(|| not_in_roster("agency not listed"))?;
+        manifest.index_of(&setup.agency).ok_or_else(|| not_in_roster("this agency is not listed in the job's roster"))?;
     if job.roster().members.get(usize::from(own_index)) != Some(&setup.identity.verifying_key()) {
-        return Err(not_in_roster("listed with another signing key"));
+        return Err(not_in_roster("the job's roster lists this agency with another signing key"));
     }
     let source = setup.datasets.get(&spec.dataset).ok_or_else(|| {
         Refusal::new(RefusalCode::UnknownDataset, format!("dataset {}", spec.dataset))
     })?;
     let declared = manifest.roster.get(usize::from(own_index)).map(|r| r.declared_records);
     if declared != Some(source.declared_records) {
-        let text = "declared records differ from the registered ones";
+        let text = "the declared records in the job's roster differ from the count registered at this node";
         return Err(Refusal::new(RefusalCode::SchemaMismatch, text));
     }
     Ok((NodeIndex(own_index), source))

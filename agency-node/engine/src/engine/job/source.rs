@@ -49,7 +49,7 @@ impl Engine {
             Ok((text, signature)) if text.len() <= MAX_SOURCE_BYTES => {
                 return Some(SignedStatement { text, signature });
             }
-            Ok((text, _)) => format!("it is too large ({} bytes)", text.len()),
+            Ok((text, _)) => format!("the statement is too large ({} bytes)", text.len()),
             Err(error) => error.to_string(),
         };
         let name = &spec.name;

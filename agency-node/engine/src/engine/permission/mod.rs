@@ -66,7 +66,7 @@ impl Engine {
     /// Returns the deferral (the reason why a job must wait) that applies to every job while the node has no policy.
     pub(super) fn missing_policy(&self) -> Option<Deferral> {
         let problem = self.setup.policy.approval.suspended.as_ref()?;
-        let local = format!("no job runs here until there is a policy again: {problem}");
+        let local = format!("this node runs no jobs until it has a valid policy again: {problem}");
         Some(Deferral { local, ..Refusal::new(RefusalCode::NotApproved, "").into() })
     }
 
@@ -320,7 +320,7 @@ impl Engine {
                 self.study_replies.invalidate();
             }
         }
-        out.push(Output::Note(format!("job {name} stops: {deferral}")));
+        out.push(Output::Note(format!("job {name} is stopping: {deferral}")));
         out.push(Output::Audit(Event::JobPaused {
             job: hex::encode(hash),
             code: deferral.code.to_string(),
@@ -328,7 +328,7 @@ impl Engine {
         }));
         out.push(reply(hash, deferral.to_job_decision()));
         if !deferral.is_temporary() {
-            let outcome = format!("ended here: {}", deferral.local);
+            let outcome = format!("stopped by this node: {}", deferral.local);
             self.end_job_locally(now, hash, &name, outcome, out);
         }
     }
@@ -374,7 +374,7 @@ impl Engine {
                 None
             }
         };
-        out.push(Output::Note(format!("job {name} is over: {outcome}")));
+        out.push(Output::Note(format!("job {name} has ended: {outcome}")));
         let (job, audit_outcome) = (job_hash.clone(), outcome.clone());
         // Personalised tensors are this agency's own part of the model, so they are kept after the job ends.
         let keeps_tensors = match self.jobs.get(&hash) {

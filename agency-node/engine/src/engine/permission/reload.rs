@@ -56,7 +56,7 @@ impl Engine {
                 job.obstacles.unreadable = None;
                 let new_version = job.dataset_version.clone();
                 out.push(Output::Note(format!(
-                    "the dataset {dataset} was read again: version {new_version}"
+                    "the dataset {dataset} was reloaded: version {new_version}"
                 )));
                 out.push(Output::Audit(Event::DatasetChanged {
                     dataset,
@@ -68,10 +68,10 @@ impl Engine {
                 job.obstacles.unreadable =
                     Some(UnreadableVersion { version, retry_delay, retry_at: None });
                 let problem = format!(
-                    "the dataset {dataset} has changed and cannot be read again: {refusal}"
+                    "the dataset {dataset} has changed and cannot be reloaded: {refusal}"
                 );
                 let minutes = retry_delay.whole_minutes();
-                out.push(Output::Note(format!("{problem}; the next try is in {minutes} min")));
+                out.push(Output::Note(format!("{problem}; retrying in {minutes} min")));
                 let local = format!(
                     "{problem}. The node retries automatically, at intervals that grow from a minute to an hour"
                 );

@@ -22,12 +22,12 @@ pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
     vec![
         requester_section(brief),
         match &brief.question[..] {
-            [] => Section::new("What runs").list(describe_work(&brief.work)),
+            [] => Section::new("Requested computation").list(describe_work(&brief.work)),
             lines => {
                 let query_section =
-                    lines.iter().fold(Section::new("What is asked"), Section::paragraph);
+                    lines.iter().fold(Section::new("Requested query"), Section::paragraph);
                 query_section
-                    .paragraph(format!("It takes about {} MiB of memory.", brief.work.memory_mib))
+                    .paragraph(format!("The query needs about {} MiB of memory.", brief.work.memory_mib))
             }
         },
         data_section(&brief.data),
@@ -37,7 +37,7 @@ pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
             budget_section,
         ),
         Section::new("What leaves this node").list(&brief.leaves),
-        Section::new("Who takes part").table(roster_table(&brief.roster)),
+        Section::new("Participating agencies").table(roster_table(&brief.roster)),
         approvals_section(&brief.approvals, brief.people, steward_refusal).warn(policy_refusal),
     ]
 }
@@ -59,7 +59,7 @@ fn requester_section(brief: &JobBrief) -> Section {
     let section = Section::new("Requester").facts([
         ("person", &person),
         ("aggregator", address),
-        ("its pinned key", key),
+        ("pinned aggregator key", key),
         ("job", &brief.job),
         ("submitted as", &brief.submission),
         ("project", &brief.project.clone().unwrap_or_default()),
@@ -73,13 +73,13 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
     let mut lines = vec![format!("{}, {} parameters", work.model, work.parameters)];
     if !work.personal.is_empty() {
         lines.push(format!(
-            "the personalised layers {} are trained on this agency's records alone and never leave; they stay here \
+            "the personalised layers {} are trained on this agency's records alone and never leave this node; they are kept \
              after the job, for `agency-node model export`",
             work.personal.join(", ")
         ));
     }
     lines.extend(work.from_job.as_ref().map(|other| {
-        format!("it continues from the model of job {other}; that job's privacy loss on the same records adds to this job's")
+        format!("training continues from the model of job {other}; that job's privacy loss on the same records adds to this job's")
     }));
     let statistics_prefix = if work.statistics { "one round of statistics, then " } else { "" };
     let rounds = format!("{statistics_prefix}{} rounds of training", work.training_rounds);
@@ -131,9 +131,9 @@ fn data_section(data: &DataSummary) -> Section {
     Section::new("Data used")
         .facts([
             ("dataset", data.dataset.clone()),
-            ("version now", version),
-            ("rows now", data.rows.map(format_thousands).unwrap_or_default()),
-            ("records declared to others", format_thousands(data.declared_records)),
+            ("current version", version),
+            ("current rows", data.rows.map(format_thousands).unwrap_or_default()),
+            ("declared records (public)", format_thousands(data.declared_records)),
         ])
         .paragraph("Columns that are read:")
         .list(&data.columns)
@@ -156,7 +156,7 @@ fn privacy_section(privacy: &PrivacySummary) -> Section {
             "Epsilon per {unit} and for the whole job, at delta {:e}:",
             privacy.delta
         ))
-        .table(Table::new_numeric("Epsilon by adversary", ["against", "epsilon"]).rows(rows))
+        .table(Table::new_numeric("Epsilon by adversary", ["adversary", "epsilon"]).rows(rows))
 }
 
 fn budget_section(budget: &BudgetImpact) -> Section {

@@ -45,7 +45,7 @@ fn approvals_section(
         missing => Some(format!("{missing} more approvals are needed")),
     };
     let missing = missing
-        .map(|more| format!("{valid} of {required_approvals} people have approved it: {more}"));
+        .map(|more| format!("{valid} of {required_approvals} required data stewards have approved: {more}"));
     let undecided = approvals.is_empty().then(|| "no decision has been made yet".to_owned());
     let section = Section::new("Approvals");
     match refusal {

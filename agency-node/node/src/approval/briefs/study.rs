@@ -38,8 +38,8 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
         Section::new("What may be computed")
             .list(study.operations.iter().copied().map(describe_operation))
             .paragraph(format!(
-                "Any job on {} that names this study may compute these until the end of {} (UTC). Once the \
-                 study is approved, its jobs need no further approval; the policy's bounds hold for all of them.",
+                "Any job on {} that names this study may run the listed operations until the end of {} (UTC). Once the \
+                 study is approved, its jobs need no further approval; the policy's limits apply to all of them.",
                 study.dataset, study.until
             ))
             .paragraph(Text::from_markdown(if brief.may_train() { approval_exceptions } else { "" })),
@@ -55,8 +55,8 @@ fn requester_section(brief: &StudyBrief) -> Section {
     let facts = [
         ("person", &study.asked.by),
         ("requested on", &study.asked.on),
-        ("according to the aggregator", address),
-        ("with the pinned key", key),
+        ("reported by aggregator", address),
+        ("pinned aggregator key", key),
         (brief.kind, &brief.study),
     ];
     let project = study.project.iter().filter(|_| !study.charter);
@@ -75,9 +75,9 @@ fn project_section(project: &str, charter: &Study) -> Section {
         ("name", project),
         ("dataset", charter.dataset.as_str()),
         ("agencies", agencies.as_str()),
-        ("last day", charter.until.as_str()),
+        ("end date", charter.until.as_str()),
     ];
-    Section::new("What it means to join")
+    Section::new("Effects of joining the project")
         .facts(facts)
         .paragraph(
             "Jobs, queries and studies of the project are refused here until you approve it, and again if you revoke \
@@ -103,17 +103,17 @@ fn columns_section(brief: &StudyBrief) -> Section {
     let unlisted = describe_if_any(not_on_card, &|names| {
         format!("your dataset card does not list {names}: approving the study makes them readable")
     });
-    Section::new("Which columns its jobs read")
+    Section::new("Columns that the study's jobs may read")
         .paragraph(readable)
         .warn(hidden.into_iter().chain(unlisted))
         .paragraph("A job that reads any other column needs your separate approval.")
 }
 
 fn budget_section(brief: &StudyBrief) -> Section {
-    let mut lines = vec![("all its jobs together, at most", brief.asks.epsilon.to_string())];
+    let mut lines = vec![("total limit for this request", brief.asks.epsilon.to_string())];
     if let Some(budget) = &brief.budget {
-        lines.push(("spent by its jobs so far", format!("{:.3}", budget.taken)));
-        lines.push(("left for all jobs", format!("{:.3} of {}", budget.left, budget.limit)));
+        lines.push(("spent under this request", format!("{:.3}", budget.taken)));
+        lines.push(("remaining dataset budget", format!("{:.3} of {}", budget.left, budget.limit)));
     }
     let absence_note = brief.budget.is_none().then_some("The dataset has no budget here.");
     Section::new("Budget")
@@ -128,13 +128,13 @@ pub fn terms_section(brief: &StudyBrief) -> Section {
         let fits = match *fit {
             "fits" => Text::from("fits"),
             // `person` means that compliance cannot be checked automatically.
-            "person" => Text::strong("you have to judge this"),
+            "person" => Text::strong("needs your review"),
             _ => Text::strong("does not fit"),
         };
         [Text::from(code), Text::from(words), fits]
     };
     let absence_note = match (&brief.terms_problem, &brief.terms[..]) {
-        (None, []) => "There are none, since the dataset has no card.",
+        (None, []) => "The dataset has no card, and therefore no terms of use.",
         _ => "",
     };
     let table = Table::new_text("How the study fits the terms", ["code", "meaning", "this study"]);

@@ -102,7 +102,7 @@ impl PlanArgs {
             accounts.map(|(name, account)| request.forecast(name, account)).collect();
         if forecasts.is_empty() {
             match &self.dataset {
-                Some(name) => bail!("no dataset {name}; `agency-node dataset list` lists them"),
+                Some(name) => bail!("no dataset {name}; `agency-node dataset list` lists the registered datasets"),
                 None => bail!("no dataset is registered; see `agency-node dataset add --help`"),
             }
         }
@@ -136,7 +136,7 @@ impl Request {
         let plan = Plan::expected(&spec, &vec![ASSUMED_RECORDS; spec.agencies.len()], false)?;
         let unit = ProtectedUnit::from_job(&spec, plan.main().version);
         let Some(privacy) = &plan.privacy else {
-            bail!("its mode is \"none\": exact sums would be released, and no budget bounds them");
+            bail!("the job's privacy mode is \"none\": exact sums would be released, and no budget bounds them");
         };
         let cost = JobCost::from_privacy(privacy, unit.unwrap_or_default(), 0)?;
         Ok(Self { cost, unit })
@@ -216,7 +216,7 @@ impl fmt::Display for Forecast {
         writeln!(f, "  epsilon with this job           {:.3}", self.would_be)?;
         writeln!(f, "  share of the whole budget       {:.2} %", self.share * 100.0)?;
         writeln!(f, "  maximum rounds that fit         {}", self.largest_rounds)?;
-        write!(f, "  consecutive such jobs that fit  {}", self.jobs)?;
+        write!(f, "  runs of this job that fit       {}", self.jobs)?;
         // Mention the reserved delta only if more than a tenth of it is used. Part of each job's delta cost is
         // proportional to `1 + e^limit`, which is why a lower epsilon limit lets more jobs fit the reserved delta.
         if self.delta_share > 0.1 {
@@ -238,7 +238,7 @@ impl fmt::Display for Forecast {
         } else if !self.fits {
             write!(
                 f,
-                "\n  It would fit a limit of about epsilon {:.2}; a limit cannot be raised.",
+                "\n  The job would fit a limit of about epsilon {:.2}; a limit cannot be raised.",
                 self.would_be
             )?;
         }

@@ -24,7 +24,7 @@ use crate::state::storage::{Durable as _, Storage};
 /// Why jobs end when the ledger is repaired: the cause that is stored with each job, and the explanation that is
 /// printed.
 const ROLLBACK_END_REASONS: (&str, &str) = (
-    "an older state was put back",
+    "an older node state was restored",
     "its keys belong to the node state that was lost in the rollback",
 );
 
@@ -70,8 +70,8 @@ pub(crate) fn print_accounts(ledger: &BudgetLedger) {
     for (name, account) in ledger.accounts() {
         let status = account.status();
         println!(
-            "{name}: epsilon {:.3} spent, {:.3} with reservations, of {} (delta {:e}, unit: one \
-             {}, add/remove; {} open jobs)",
+            "{name}: epsilon {:.3} spent, {:.3} with reservations, limit {} (delta {:e}, unit: one \
+             {}, add/remove adjacency; {} open jobs)",
             status.spent,
             status.committed,
             status.limit,
@@ -105,7 +105,7 @@ pub(crate) fn account_notes(ledger: &BudgetLedger, name: &str) -> Vec<String> {
     let sharing = ledger.shared().iter().filter(|(_, account)| *account == name);
     lines.extend(sharing.map(|(other, _)| format!("{other}: shares the budget of {name}")));
     if status.unprotected {
-        lines.push(format!("{name}: no bound: exact sums were released (mode none)"));
+        lines.push(format!("{name}: no epsilon bound: exact sums were released (mode none)"));
     }
     if status.written_off {
         let lost = "entries of the budget ledger were lost; all of the budget counts as spent";
@@ -321,7 +321,7 @@ pub(crate) async fn accept_head(dir: &DataDir, head: &str) -> anyhow::Result<()>
     ensure!(actual_head == head, "the budget ledger's head is {actual_head}; nothing was changed");
     if is_missing {
         storage.ledger_head().set(ledger.head())?;
-        println!("{} was written again", storage.ledger_head().path().display());
+        println!("{} was recreated", storage.ledger_head().path().display());
     } else {
         // Dismissing the aggregator's report does not waive the check of the head file.
         storage.check_ledger_head().await?;
@@ -378,7 +378,7 @@ pub(crate) fn read_lines(path: &Path) -> anyhow::Result<Vec<String>> {
 
 fn parse_entries(lines: &[String]) -> anyhow::Result<Vec<Entry>> {
     let entry = |(i, line): (usize, &String)| {
-        serde_json::from_str(line).with_context(|| format!("line {} is not an entry", i + 1))
+        serde_json::from_str(line).with_context(|| format!("line {} is not a budget ledger entry", i + 1))
     };
     lines.iter().enumerate().map(entry).collect()
 }
