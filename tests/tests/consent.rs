@@ -45,7 +45,7 @@ fn job_waits_for_steward_approval_and_the_audit_log_records_it() {
     let words = [
         "Learn a made-up rule",
         "x1 (a number, clamped to -2 to 2)",
-        "rows now                    300",
+        "current rows               300",
         "the aggregator and every other agency",
         "its key is pinned",
         "no decision has been made yet",
@@ -185,7 +185,7 @@ fn revoked_approval_stops_the_agency_before_its_next_charge() {
     federation.aggregator.wait_for_round(&job, 3);
     let west = federation.node("west");
     west.call(&["requests", "revoke", &hash, "--reason", "a person withdrew"]).ok();
-    west.process().wait_for_log("is over: ended here: approval revoked", SHORT_TIMEOUT);
+    west.process().wait_for_log("has ended: stopped by this node: approval revoked", SHORT_TIMEOUT);
     let charges = west.charges().len();
     assert!(charges < 120);
     // The other agencies continue. The job log names the agency that withdrew, but not its reason.

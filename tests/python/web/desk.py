@@ -194,11 +194,11 @@ def walk(browser, inspector):
         "team@example.gov",
         "an operator of the aggregator",
     )
-    assert "rows now" not in jane.said()
+    assert "current rows" not in jane.said()
     jane.follow("unlock the checks")
     jane.use_passkey("Unlock with your passkey", "The checks are unlocked")
     jane.follow("Continue")
-    jane.reads("rows now")
+    jane.reads("current rows")
     jane.press("Approve")
     jane.page.wait_for_load_state()
     jane.tools.send(

@@ -137,7 +137,7 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
         .ok();
         let restored =
             isle.run("tributary node backup restore /srv/backup/node-2026-11-26.tar").ok();
-        assert!(restored.contains("the node does not start yet"), "{restored}");
+        assert!(restored.contains("the node cannot start yet"), "{restored}");
         isle.run_fence(&stale_ledger_fences[1]);
         isle.serve();
         assert_eq!(isle.node.charges(), newest_charges);

@@ -90,7 +90,7 @@ fn invalid_setting_errors_name_the_cause() {
         (
             "\noperations =",
             "\ngraphs = [\"5f3a\"]\noperations =",
-            "\"5f3a\" is not the hash of a network",
+            "\"5f3a\" is not the hash of a custom network",
         ),
         ("[\"flights\"] }", "[\"fligths\"] }", "fligths"),
         ("max_days = 90", "max_days = 0", "max_days"),
@@ -204,7 +204,7 @@ fn an_older_manifest_than_the_policy_asks_for_is_refused() {
     let refusal = policy.check(&older).unwrap_err();
     assert_eq!(
         refusal.to_string(),
-        "policy-mode: manifest version 1; the policy requires at least 2"
+        "policy-mode: the job has manifest version 1; the policy requires at least 2"
     );
     let unknown = format!("min_manifest_version = {}\n{EXAMPLE}", MANIFEST_VERSION + 1);
     let expected_message = format!("supports versions up to {MANIFEST_VERSION}");
@@ -277,15 +277,15 @@ fn custom_networks_are_checked_against_the_allow_list() {
     };
     let refusal_text = |policy: &Policy, job: &Job| policy.check(job).err().map(|r| r.text);
     let without_graph_family = Policy { model_families: vec!["mlp".into()], ..policy(None) };
-    assert_eq!(refusal_text(&without_graph_family, &private).unwrap(), "model family graph");
+    assert_eq!(refusal_text(&without_graph_family, &private).unwrap(), "model family graph is not in model_families");
     assert_eq!(refusal_text(&policy(None), &private), None);
-    let unlisted = format!("graph {hash} without noise, which needs to be listed");
+    let unlisted = format!("graph {hash} must be listed in the policy's `graphs` to train without noise");
     assert_eq!(refusal_text(&policy(None), &noiseless), Some(unlisted));
     let listing_another_network = policy(Some(vec!["0".repeat(64)]));
     for job in [&private, &noiseless] {
         assert_eq!(
             refusal_text(&listing_another_network, job),
-            Some(format!("graph {hash}, which is not listed"))
+            Some(format!("graph {hash} is not listed in the policy's `graphs`"))
         );
     }
     let listed = policy(Some(vec![hash.clone()]));
@@ -297,7 +297,7 @@ fn custom_networks_are_checked_against_the_allow_list() {
         panic!("expected the graph family")
     };
     network.tensors[1].initial = tributary_job::family::graph::GraphInitial::Fill(1.0);
-    assert!(refusal_text(&listed, &job(equal_weights)).unwrap().ends_with(", which is not listed"));
+    assert!(refusal_text(&listed, &job(equal_weights)).unwrap().ends_with(" is not listed in the policy's `graphs`"));
     let zeros = || "0".repeat(64);
     let start = tributary_job::Start { job: zeros(), state_hash: zeros() };
     let warm_started = |job: &Job| {
@@ -305,7 +305,7 @@ fn custom_networks_are_checked_against_the_allow_list() {
     };
     assert_eq!(refusal_text(&listed, &warm_started(&private)), None);
     let warm_start_refusal =
-        format!("graph {hash} without noise, which may not start from another job's model");
+        format!("graph {hash} may not start from another job's model when it trains without noise");
     assert_eq!(refusal_text(&listed, &warm_started(&noiseless)), Some(warm_start_refusal));
 }
 
@@ -357,7 +357,7 @@ fn transformers_job_needs_allowed_family_model_type_and_memory() {
         policy.check(&job).err().map(|refusal| refusal.text).unwrap_or_default()
     };
     let (gpu, full) = (Device::Cuda, Precision::Full);
-    assert_eq!(refusal_text("pretrained", "llama", gpu, full), "model family transformers");
+    assert_eq!(refusal_text("pretrained", "llama", gpu, full), "model family transformers is not in model_families");
     assert_eq!(
         refusal_text("transformers", "t5", gpu, full),
         "model type llama is not in transformers_model_types"

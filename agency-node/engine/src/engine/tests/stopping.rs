@@ -168,7 +168,7 @@ fn an_aggregator_that_calls_an_unfinished_job_completed_is_contradicted() {
     let end = certified.job_end_frame(&federation);
     federation.deliver_frame(0, end);
     assert!(
-        job_outcomes(&federation)[0].contains("not completed as the aggregator says"),
+        job_outcomes(&federation)[0].contains("although the aggregator reports the job as completed"),
         "{:?}",
         job_outcomes(&federation)
     );

@@ -167,7 +167,7 @@ async fn brief_shows_computation_data_cost_and_unpinned_keys() {
         "one round of statistics, then 3 rounds of training",
         "x (a number, clamped to 0 to 10)",
         "y (the target)",
-        "records declared to others  10",
+        "declared records (public)  10",
         "the aggregator and every other agency",
         "over all jobs     0.000",
         "ITS KEY IS NOT PINNED HERE",

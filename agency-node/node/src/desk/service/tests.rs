@@ -193,7 +193,7 @@ async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passke
         assert_eq!(status(&request), 200);
         [
             preview.contains("the smallest or largest value in your records"),
-            request.contains("rows now"),
+            request.contains("current rows"),
             request.contains("the table has 4 rows"),
         ]
     };

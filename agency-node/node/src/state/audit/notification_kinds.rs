@@ -79,8 +79,8 @@ mod tests {
             ("completed: ", "ended"),
             ("cancelled: completed", "cancelled"),
             ("stopped: completed: all is well", "failed"),
-            ("stopped, and not completed as the aggregator says: no certificate", "failed"),
-            ("the node restarted while it ran", "failed"),
+            ("stopped, although the aggregator reports the job as completed: no certificate", "failed"),
+            ("the node restarted while the query was running", "failed"),
         ] {
             let found = kind(&Event::JobEnded { job: "ab".into(), outcome: outcome.into() });
             assert!(found == Some(expected) && KINDS.contains(&expected), "{outcome}");

@@ -139,13 +139,13 @@ async fn study_brief_is_complete_and_job_brief_names_the_study() {
     let study = find_study(&context, &hash).await;
     let text = render(&study.brief(&context));
     for expected_text in [
-        "person                       researcher/ada",
+        "person                  researcher/ada",
         "research of any kind",
         "commercial  no",
         "no ethics committee approval is cited",
         "answers to queries",
-        "all its jobs together, at most  20",
-        "left for all jobs               20.000 of 20",
+        "total limit for this request  20",
+        "remaining dataset budget      20.000 of 20",
         "until the end of 2099-12-31",
         "general research use  fits",
         "none: neither the study nor a card of the dataset names any",
