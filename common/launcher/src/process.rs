@@ -85,7 +85,7 @@ impl Process {
         }
     }
 
-    /// Waits until `condition` holds. In the error, `what` completes the sentence "it does not ...".
+    /// Waits until `condition` holds. In the error, `what` completes the sentence "it did not ...".
     ///
     /// # Errors
     /// If the timeout expires or the process exits first.
@@ -99,7 +99,7 @@ impl Process {
         while !condition(self) {
             self.expect_running()?;
             if start.elapsed() >= timeout {
-                return Err(self.failure(&format!("does not {what} after {} s", timeout.as_secs())));
+                return Err(self.failure(&format!("did not {what} within {} s", timeout.as_secs())));
             }
             interrupt::sleep(POLL_INTERVALS[1])?;
         }

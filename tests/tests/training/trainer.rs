@@ -100,7 +100,7 @@ fn killed_trainer_only_delays_the_node() {
         evidence.rounds
     );
     let status = federation.node("east").call(&["status"]).ok();
-    assert!(status.contains("larger models are trained on the CPU"), "{status}");
+    assert!(status.contains("the separate trainer runs on the CPU"), "{status}");
     // The trainer process exits when the job ends.
     assert_eq!(trainer_pid(federation.node("east")), None);
 }

@@ -74,7 +74,7 @@ fn check_output_path(file: &Path) -> anyhow::Result<()> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder_exists = folder.is_none_or(Path::is_dir);
     ensure!(folder_exists, "{}: there is no such folder; create it first", file.display());
-    ensure!(!file.is_dir(), "{} is a folder: name a file in it", file.display());
+    ensure!(!file.is_dir(), "{} is a folder: specify a file path", file.display());
     Ok(())
 }
 
@@ -97,7 +97,7 @@ mod tests {
             check_output_path(&valid_path).unwrap();
         }
         for (out, expected_text) in
-            [("none/model.safetensors", "no such folder"), ("", "name a file")]
+            [("none/model.safetensors", "no such folder"), ("", "specify a file path")]
         {
             let message = check_output_path(&dir.path().join(out)).unwrap_err().to_string();
             assert!(message.contains(expected_text), "{message}");

@@ -79,7 +79,7 @@ impl Hub {
                 ),
             })
         } else {
-            ProjectBlocker::Ended(format!("project {name} is over"))
+            ProjectBlocker::Ended(format!("project {name} has ended"))
         }))
     }
 }

@@ -80,7 +80,7 @@ impl Sweep {
             Experiment::from_table(keys).map_err(|problem| scenario_error(&path, &problem))?;
         normalise_spelling(&mut scenario);
         let job = scenario.get("job").and_then(Value::as_str);
-        let job = job.ok_or_else(|| scenario_error(&path, "job: names no file"))?;
+        let job = job.ok_or_else(|| scenario_error(&path, "job: must be the path of a job file"))?;
         let file = path.parent().unwrap_or(Path::new(".")).join(job);
         let mut job = load_job(&file)?;
         experiment.not_given = omitted_privacy_keys(&parse_toml(&file, &read_text(&file)?)?);
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn job_file_is_distinguished_from_a_scenario() {
         let job = misplaced_job_key_advice(JOB).unwrap();
-        assert!(job.starts_with("is a job: a scenario names it"), "{job}");
+        assert!(job.starts_with("is a job file, not a scenario"), "{job}");
         assert_eq!(misplaced_job_key_advice(TOY), None);
     }
 
