@@ -80,7 +80,12 @@ fn unreadable_row_is_an_error_and_is_never_skipped() {
             "--encoding \"windows-1252\"",
         ),
         ("t.csv", b"x,town\n1,K\x94ln\n".to_vec(), BY_TOWN, "MS-DOS"),
-        ("t.csv", "x,town\n1,Bonn\n2\n".into(), sum_sql, "line 3: the row has 1 cell(s), but the header has 2"),
+        (
+            "t.csv",
+            "x,town\n1,Bonn\n2\n".into(),
+            sum_sql,
+            "line 3: the row has 1 cell(s), but the header has 2",
+        ),
         ("t.tsv", "x\ttown\n1\t1\tBonn\n".into(), sum_sql, "row.names = FALSE"),
         ("t.jsonl", "{\"x\": 1}\n{\"x\": 2,}\n".into(), sum_sql, "line 2: not a JSON object"),
         ("t.json", "{\"x\": {\"0\": 1, \"1\": 2}}\n".into(), sum_sql, "lines=True"),

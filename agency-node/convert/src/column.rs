@@ -129,8 +129,8 @@ impl Column {
             format!("column {name:?} has {invalid_dates} dates outside the years 1 to 9999, which are now missing")
         });
         let format = self.unknown_format.as_ref().map(|format| {
-            format!("column {name:?} keeps its codes: no catalog defines its format {format}. Specify a SAS format catalog with \
-                --catalog")
+            format!("column {name:?} keeps its codes: no catalog defines its format {format}. Specify a SAS format \
+                catalog with --catalog")
         });
         [partly_labelled, dates, format].into_iter().flatten().collect()
     }

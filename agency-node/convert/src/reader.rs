@@ -77,7 +77,8 @@ impl Reader {
             StatisticalFormat::Stata => "read_dta",
             StatisticalFormat::Spss | StatisticalFormat::SpssCompressed => "read_sav",
             StatisticalFormat::SpssPortable if options.encoding.is_some() => {
-                let problem = "an SPSS portable file defines its own character set: remove --encoding";
+                let problem =
+                    "an SPSS portable file defines its own character set: remove --encoding";
                 return Err(ConvertError::for_path(&options.file, problem));
             }
             StatisticalFormat::SpssPortable => "read_por",
@@ -110,7 +111,8 @@ impl Reader {
             None => "install Python 3 and run `python3 -m pip install pyreadstat`".to_owned(),
         };
         Err(ConvertError(format!(
-            "reading SAS, Stata and SPSS files needs the Python package pyreadstat: {install}, or use --python to select an interpreter that has the package"
+            "reading SAS, Stata and SPSS files needs the Python package pyreadstat: {install}, or use --python to \
+             select an interpreter that has the package"
         )))
     }
 

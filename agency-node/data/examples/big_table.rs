@@ -70,7 +70,10 @@ fn measure(path: &Path, millions: u64) -> Result<(), Box<dyn Error>> {
         "  statistics of {} cells: {sum_seconds:.2} s",
         sums.first().copied().unwrap_or_default()
     );
-    println!("  selecting {held_out} held-out records: {split_seconds:.1} s; {} MiB peak", memory_mib("VmHWM:"));
+    println!(
+        "  selecting {held_out} held-out records: {split_seconds:.1} s; {} MiB peak",
+        memory_mib("VmHWM:")
+    );
     if skipped.over_record_limit {
         println!("  there are more rows than a job may use: the rest was not read");
     }

@@ -17,7 +17,9 @@ pub struct Assets(Option<PathBuf>);
 #[derive(Debug, thiserror::Error)]
 pub enum AssetError {
     /// No asset folder is configured.
-    #[error("the job needs the {what} with SHA-256 {sha256}, but no folder of public files is configured")]
+    #[error(
+        "the job needs the {what} with SHA-256 {sha256}, but no folder of public files is configured"
+    )]
     NoFolder {
         /// The kind of file, such as a tokenizer.
         what: &'static str,
@@ -25,7 +27,9 @@ pub enum AssetError {
         sha256: String,
     },
     /// No file of the folder has this content.
-    #[error("no file in {folder} is the {what} with SHA-256 {sha256}: copy the {what} into that folder")]
+    #[error(
+        "no file in {folder} is the {what} with SHA-256 {sha256}: copy the {what} into that folder"
+    )]
     Missing {
         /// The kind of file, such as a tokenizer.
         what: &'static str,

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use crate::source::row::{Defect, Row};
 
 /// The message for text that is not UTF-8.
-pub(crate) const NOT_UTF8: &str = "the text is not UTF-8: save the file as UTF-8, or set its encoding in the [file] section of \
-                                   a mapping (encoding = \"windows-1252\")";
+pub(crate) const NOT_UTF8: &str = "the text is not UTF-8: save the file as UTF-8, or set its encoding in the [file] \
+    section of a mapping (encoding = \"windows-1252\")";
 
 /// The message for a quoted cell that is never closed.
 pub(crate) const UNCLOSED_QUOTE: &str =
@@ -53,7 +53,8 @@ pub enum DataError {
     #[error("{0}")]
     Unsupported(String),
     /// A row has a different number of cells from the header.
-    #[error("{}the row has {found} cell(s), but the header has {expected}: remove notes and titles, and quote fields that contain the separator", line_prefix(*.line))]
+    #[error("{}the row has {found} cell(s), but the header has {expected}: remove notes and titles, and quote fields \
+        that contain the separator", line_prefix(*.line))]
     Ragged {
         /// Line in the file, 1-based.
         line: u64,

@@ -47,7 +47,8 @@ fn check_names(table: &dyn Table) -> Result<(), DataError> {
     let names = table.names().unwrap_or_default();
     if names.iter().any(|name| name.contains(char::REPLACEMENT_CHARACTER)) {
         Err(DataError::Malformed(
-            "line 1: the header is not UTF-8: save the file as UTF-8, or set its encoding in the [file] section of a mapping"
+            "line 1: the header is not UTF-8: save the file as UTF-8, or set its encoding in the [file] section of a \
+             mapping"
                 .into(),
         ))
     } else {

@@ -198,7 +198,8 @@ impl Trainers {
             let status = ProcessPool::new(self.program.clone()).ensure_running()?;
             let families = families.join(", ");
             record_device(&self.data_dir, &families, &status);
-            descriptions.push(format!("the libtorch trainer {}: {families}", describe_runtime(&status)));
+            descriptions
+                .push(format!("the libtorch trainer {}: {families}", describe_runtime(&status)));
         }
         Ok(descriptions.join("; "))
     }

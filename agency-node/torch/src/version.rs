@@ -28,7 +28,8 @@ fn check_version(found: (u64, u64)) -> Result<(), String> {
     match found {
         REQUIRED_VERSION => Ok(()),
         (found_major, found_minor) => Err(format!(
-            "found libtorch {found_major}.{found_minor}, but this program needs {major}.{minor}: run `pip install \"torch=={major}.{minor}.*\"`, or set LIBTORCH to a folder with that version"
+            "found libtorch {found_major}.{found_minor}, but this program needs {major}.{minor}: run `pip install \
+             \"torch=={major}.{minor}.*\"`, or set LIBTORCH to a folder with that version"
         )),
     }
 }

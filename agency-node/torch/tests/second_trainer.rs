@@ -437,7 +437,8 @@ fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
     let (process, job) = (fixture.process(Compute::default()), fixture.job("olmo2", None));
     let other = fixture.folder.join("gpt2/model.safetensors");
     let outside = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
-    let restricts_file_access = process.ensure_running().unwrap().sandbox.contains("file access limited to");
+    let restricts_file_access =
+        process.ensure_running().unwrap().sandbox.contains("file access limited to");
     let changes: [(Change<'_>, &str); 5] = [
         (&|request| request.allowed_types = Some(vec!["llama".into()]), "transformers_model_types"),
         (

@@ -173,7 +173,9 @@ fn candidate_names(name: &str, kind: EncoderKind) -> Vec<String> {
 fn missing_tensor_message(wanted: &str, names: &[&str]) -> String {
     let distance = |name: &str| name_distance(wanted, strip_model_prefix(name));
     match names.iter().copied().min_by_key(|&name| (distance(name), name)) {
-        Some(nearest) => format!("has no tensor {wanted}; the most similar tensor name is {nearest}"),
+        Some(nearest) => {
+            format!("has no tensor {wanted}; the most similar tensor name is {nearest}")
+        }
         None => format!("has no tensor {wanted}; the file contains no tensors"),
     }
 }
@@ -224,10 +226,16 @@ mod tests {
             let error = error_message(&bytes);
             assert!(error.contains("not a safetensors file"), "{error}");
         }
-        assert!(error_message(&header(2, "{}")).contains("has no tensor a; the file contains no tensors"));
+        assert!(
+            error_message(&header(2, "{}"))
+                .contains("has no tensor a; the file contains no tensors")
+        );
         let view = TensorView::new(Dtype::F32, vec![1], &[0; 4]).unwrap();
         let named = safetensors::serialize([("\u{1b}[2Jb", view)], None).unwrap();
         let error = error_message(&named);
-        assert!(error.contains("the most similar tensor name") && !error.contains(char::is_control), "{error}");
+        assert!(
+            error.contains("the most similar tensor name") && !error.contains(char::is_control),
+            "{error}"
+        );
     }
 }

@@ -140,7 +140,9 @@ impl Project {
 /// Checks that each member is a person or a group.
 pub(crate) fn check_members(members: &[String]) -> Result<(), String> {
     if members.len() > MAX_PROJECT_MEMBERS {
-        return Err(format!("members: at most {MAX_PROJECT_MEMBERS} are allowed; a group counts as one member"));
+        return Err(format!(
+            "members: at most {MAX_PROJECT_MEMBERS} are allowed; a group counts as one member"
+        ));
     }
     let is_valid = |member: &&String| match member.strip_prefix(GROUP_PREFIX) {
         Some(group) => {

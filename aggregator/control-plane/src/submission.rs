@@ -285,13 +285,14 @@ pub async fn check_queue_quota(store: &Store, submitter: &str) -> Result<(), Ope
 pub fn provisional_plan(spec: &JobSpec, continues_job: bool) -> Result<Plan, OperationError> {
     if spec.privacy.mode == PrivacyMode::Central {
         return Err(OperationError::Invalid(
-            "privacy.mode: \"central\" trusts the aggregator with every contribution and exists in simulations only; real federations support \"record\", \"person\", \"record-local\", \"silo\" \
-             and \"none\""
+            "privacy.mode: \"central\" trusts the aggregator with every contribution and exists in simulations only; \
+             real federations support \"record\", \"person\", \"record-local\", \"silo\" and \"none\""
                 .to_owned(),
         ));
     }
-    Plan::expected(spec, &vec![PLACEHOLDER_RECORDS; spec.agencies.len()], continues_job)
-        .map_err(|e| OperationError::Invalid(format!("the job cannot run with these settings: {e}")))
+    Plan::expected(spec, &vec![PLACEHOLDER_RECORDS; spec.agencies.len()], continues_job).map_err(
+        |e| OperationError::Invalid(format!("the job cannot run with these settings: {e}")),
+    )
 }
 
 #[cfg(test)]

@@ -172,12 +172,13 @@ pub fn read_self_described(path: &Path) -> Result<JobLog, EvidenceError> {
     let text = std::fs::read_to_string(path).map_err(EvidenceError::io(path))?;
     let refuse = |problem: String| EvidenceError::refused(path.display().to_string(), problem);
     let first = text.lines().next().ok_or_else(|| refuse("is empty".into()))?;
-    let entry: Entry =
-        serde_json::from_str(first).map_err(|e| refuse(format!("line 1: invalid log entry: {e}")))?;
+    let entry: Entry = serde_json::from_str(first)
+        .map_err(|e| refuse(format!("line 1: invalid log entry: {e}")))?;
     let manifest = canonical_json(&entry.body).map_err(|e| refuse(e.to_string()))?;
     let key = entry.body.get("aggregator_key").and_then(serde_json::Value::as_str);
     let key = key.and_then(|text| VerifyingKey::from_hex(text).ok());
-    let key = key.ok_or_else(|| refuse("line 1: the aggregator key is missing or invalid".into()))?;
+    let key =
+        key.ok_or_else(|| refuse("line 1: the aggregator key is missing or invalid".into()))?;
     read(path, &manifest, &key.0)
 }
 
@@ -223,7 +224,10 @@ impl JobLogReader {
             return if matches_manifest { Ok(()) } else { Err(mismatch_message.into()) };
         }
         if job_log.end.is_some() {
-            return Err(format!("line {}: unexpected entry after the end of the job", entry.sequence + 1));
+            return Err(format!(
+                "line {}: unexpected entry after the end of the job",
+                entry.sequence + 1
+            ));
         }
         match entry.kind.as_str() {
             KIND_UNMASKED if entry.sequence == 1 => {
@@ -249,7 +253,10 @@ impl JobLogReader {
             }
             KIND_END => job_log.end = Some(parse_body(entry)?),
             unknown_kind => {
-                return Err(format!("line {}: unknown entry kind {unknown_kind:?}", entry.sequence + 1));
+                return Err(format!(
+                    "line {}: unknown entry kind {unknown_kind:?}",
+                    entry.sequence + 1
+                ));
             }
         }
         Ok(())
@@ -318,7 +325,10 @@ mod tests {
         assert!(error(&[(KIND_MANIFEST, json!({"a": 2}))]).contains("another job"));
         assert!(error(&[end()]).contains("another job"));
         assert!(error(&[manifest(), ("party", json!({}))]).contains("line 2: unknown entry kind"));
-        assert!(error(&[manifest(), end(), end()]).contains("line 3: unexpected entry after the end of the job"));
+        assert!(
+            error(&[manifest(), end(), end()])
+                .contains("line 3: unexpected entry after the end of the job")
+        );
         let (kind, mut body) = end();
         body["extra"] = json!(1);
         assert!(error(&[manifest(), (kind, body)]).contains("extra"));

@@ -148,7 +148,10 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let drain = Duration::from_secs(config.timeouts.drain_seconds.into());
     let hub = tokio::spawn(hub.run(from_sessions, async move { drop(stop.await) }, drain));
     if let Some(listener) = metrics_listener {
-        tracing::info!(listen = config.metrics.map(tracing::field::display), "serving metrics and health checks");
+        tracing::info!(
+            listen = config.metrics.map(tracing::field::display),
+            "serving metrics and health checks"
+        );
         tokio::spawn(tributary_daemon::monitoring::serve(listener, metrics));
     }
     let options =

@@ -151,8 +151,9 @@ async fn relay_session(
             () = cluster.wait_for_departure(&owner_process) => Err(Status::unavailable("")),
         };
         if ended.is_err() {
-            let status =
-                Status::unavailable("the aggregator process that runs this agency's jobs is not responding");
+            let status = Status::unavailable(
+                "the aggregator process that runs this agency's jobs is not responding",
+            );
             let _ = to_agency.send(Err(status)).await;
         }
     });

@@ -257,7 +257,8 @@ fn compare_text_equal(
         let words = values.iter().map(String::as_str).filter(|_| exact_number(text).is_none());
         let suggestion = nearest(text, words);
         let suggestion = suggestion
-            .map(|suggestion| format!(": did you mean '{suggestion}'?")).unwrap_or_else(|| ".".to_owned());
+            .map(|suggestion| format!(": did you mean '{suggestion}'?"))
+            .unwrap_or_else(|| ".".to_owned());
         let shown: Vec<&str> = values.iter().take(MAX_LISTED_VALUES).map(String::as_str).collect();
         let more = values.len().saturating_sub(MAX_LISTED_VALUES);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };

@@ -183,7 +183,8 @@ impl<'a> Builder<'a> {
                 }
                 Kind::Text { .. } => {
                     let problem = format!(
-                        "{column} has more than {max_values} values, or its values are not listed, so it cannot be used in GROUP BY"
+                        "{column} has more than {max_values} values, or its values are not listed, so it cannot be \
+                         used in GROUP BY"
                     );
                     refuse(name.location, problem)
                 }
@@ -234,7 +235,8 @@ impl<'a> Builder<'a> {
                 // Suggest a width that gives at most about 20 bands.
                 let suggested_width = round_bin_width((max - min) / 20.0);
                 let problem = format!(
-                    "more than {max_values} bins between {min} and {max}: use a larger bin width, such as {suggested_width}"
+                    "more than {max_values} bins between {min} and {max}: use a larger bin width, such as \
+                     {suggested_width}"
                 );
                 refuse(name.location, problem)
             }

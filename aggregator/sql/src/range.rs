@@ -34,7 +34,12 @@ pub(crate) fn compile_text_range(
     let column_name = &name.text;
     let text = match constant {
         Constant::Text(text) | Constant::Number(_, text) => text,
-        Constant::Boolean(_) => return refuse(name.location, format!("{column_name} holds text, and cannot be compared with a boolean")),
+        Constant::Boolean(_) => {
+            return refuse(
+                name.location,
+                format!("{column_name} holds text, and cannot be compared with a boolean"),
+            );
+        }
     };
     if let (Some(days), Constant::Text(text)) = (days, constant) {
         let part = TimePart::Unit(days.unit);

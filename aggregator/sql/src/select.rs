@@ -165,8 +165,7 @@ fn check_clauses(select: &Select, text: &SqlText<'_>) -> Result<(), Refusal> {
         || !select.sort_by.is_empty()
         || !select.named_window.is_empty();
     if has_unsupported_clause {
-        let problem =
-            "the supported clauses are SELECT, FROM, WHERE, GROUP BY, HAVING, ORDER BY and LIMIT, in this order";
+        let problem = "the supported clauses are SELECT, FROM, WHERE, GROUP BY, HAVING, ORDER BY and LIMIT, in this order";
         refuse(Location::empty(), problem)
     } else {
         Ok(())
@@ -276,7 +275,9 @@ fn parse_group_by(
             }
             (Some(aliased), _) => Ok(aliased),
             (None, Some(table_column)) => Ok(table_column),
-            (None, None) => refuse(at, "group by a column, or by bins of a column, as in FLOOR(x / 15) * 15"),
+            (None, None) => {
+                refuse(at, "group by a column, or by bins of a column, as in FLOOR(x / 15) * 15")
+            }
         }
     };
     exprs.iter().map(group).collect()
@@ -293,7 +294,10 @@ fn parse_order_by(query: &Query, outputs: &[Output], scope: &Scope) -> Result<Ve
         None => return Ok(Vec::new()),
         Some(OrderByKind::Expressions(exprs)) => exprs,
         Some(OrderByKind::All(_)) => {
-            return refuse(Location::empty(), "ORDER BY ALL is not supported: list the columns by name or position");
+            return refuse(
+                Location::empty(),
+                "ORDER BY ALL is not supported: list the columns by name or position",
+            );
         }
     };
     let order = |OrderByExpr { expr, options, with_fill }: &OrderByExpr| {

@@ -284,7 +284,8 @@ fn unsupported_sql_is_refused_with_a_remedy() {
     for (text, expected) in [
         (
             "SELECT origin, MAX(dep_delay) FROM f GROUP BY 1",
-            "line 1, column 16: MAX would reveal a single record. Use PERCENTILE_CONT(0.99) WITHIN GROUP (ORDER BY dep_delay)",
+            "line 1, column 16: MAX would reveal a single record. Use PERCENTILE_CONT(0.99) WITHIN GROUP (ORDER BY \
+             dep_delay)",
         ),
         (
             "SELECT COUNT(*)\nFROM f\nJOIN g ON f.a = g.a",
@@ -376,7 +377,10 @@ fn unsupported_sql_is_refused_with_a_remedy() {
         ("SELECT dep_delay, COUNT(*) FROM f GROUP BY 1", "use FLOOR(dep_delay / 20) * 20"),
         ("SELECT FLOOR(distance), COUNT(*) FROM f GROUP BY 1", "use a larger bin width"),
         ("SELECT tail, COUNT(*) FROM f GROUP BY tail", "cannot be used in GROUP BY"),
-        ("SELECT COUNT(*) FROM f GROUP BY 2", "GROUP BY 2: the select list has no groupable column"),
+        (
+            "SELECT COUNT(*) FROM f GROUP BY 2",
+            "GROUP BY 2: the select list has no groupable column",
+        ),
         ("SELECT COUNT(*) FROM f ORDER BY 2", "give a position from 1 to 1"),
         ("SELECT COUNT(*) FROM f LIMIT 1.5", "whole number"),
         ("SELECT COUNT(*) AS n, SUM(distance) AS n_low FROM f", "two columns are called"),

@@ -6,7 +6,8 @@ use sqlparser::ast::{
 use tributary_job::query::{TimeField, TimePart, TimeUnit};
 
 /// The message that lists the supported parts.
-pub(crate) const SUPPORTED_PARTS: &str = "for a date column, EXTRACT takes YEAR, QUARTER, MONTH, WEEK, DAY, DOY, DOW, ISODOW, HOUR, MINUTE and SECOND, and DATE_TRUNC takes the units from 'year' to 'second'";
+pub(crate) const SUPPORTED_PARTS: &str = "for a date column, EXTRACT takes YEAR, QUARTER, MONTH, WEEK, DAY, DOY, DOW, \
+    ISODOW, HOUR, MINUTE and SECOND, and DATE_TRUNC takes the units from 'year' to 'second'";
 
 /// Returns the operand and the extracted part, or `None` if this is not a date part expression.
 pub(crate) fn parse_time_part(expr: &Expr) -> Option<(&Expr, TimePart)> {

@@ -245,7 +245,8 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
     let location = function.name.span().start;
     let name = function.name.to_string().to_uppercase();
     if function.over.is_some() {
-        let problem = format!("{name} OVER: window functions would reveal single rows. Use GROUP BY");
+        let problem =
+            format!("{name} OVER: window functions would reveal single rows. Use GROUP BY");
         return refuse(location, problem);
     }
     let arguments = arguments(function)?;

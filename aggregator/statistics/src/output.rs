@@ -63,7 +63,10 @@ impl AnalysisOutput {
                 "Cost to each agency: {cost}. The reference budget pays for {:.0} such analyses.",
                 (1.0 / cost.budget_share).floor()
             ),
-            None => "No privacy budget is spent, and the result has no differential privacy guarantee.".to_owned(),
+            None => {
+                "No privacy budget is spent, and the result has no differential privacy guarantee."
+                    .to_owned()
+            }
         };
         let release_descriptions = query.describe(&agencies);
         report.json.insert("releases".to_owned(), json!(release_descriptions));

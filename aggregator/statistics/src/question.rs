@@ -95,7 +95,8 @@ impl<'a> AnalysisQuery<'a> {
         }
         let notes = (self.takes_all_columns() && !unusable.is_empty()).then(|| {
             let names = unusable.join(", ");
-            format!("these columns are omitted, because they are empty or have neither bounds nor a list of at most 1,000 values: {names}")
+            format!("these columns are omitted, because they are empty or have neither bounds nor a list of at most \
+                1,000 values: {names}")
         });
         let schema = Schema {
             dataset: dataset.to_owned(),

@@ -54,8 +54,8 @@ impl FailureCause {
         match self {
             Self::Full => "Free disk space on the database's volume",
             Self::ReadOnly => {
-                "Make the database's folder writable: mount the file system for writing, or fix the permissions. Under systemd the unit \
-                 has to allow it with `ReadWritePaths=`"
+                "Make the database's folder writable: mount the file system for writing, or fix the permissions. \
+                 Under systemd the unit has to allow it with `ReadWritePaths=`"
             }
             Self::Io => {
                 "Free disk space on the database's volume, or check the disk: the system log has details"
@@ -77,7 +77,9 @@ impl FailureCause {
                 "Point `database` under [store] at the primary server, or promote this standby server"
             }
             Self::Io => "Check the disks of the database server, whose log has details",
-            Self::Busy => "Look in pg_stat_activity for the sessions that hold locks or connections",
+            Self::Busy => {
+                "Look in pg_stat_activity for the sessions that hold locks or connections"
+            }
             Self::Unreachable => {
                 "Start the database server, or check the network and `database` under [store]"
             }

@@ -317,8 +317,8 @@ pub enum StoreError {
     },
     /// A referenced object is missing or changed. Jobs that need it wait until it is restored.
     #[error(
-        "object {object} {fault}. The object cannot be used: restore it from an earlier version or a copy of the object store. \
-         `aggregator store check` lists all lost objects"
+        "object {object} {fault}. The object cannot be used: restore it from an earlier version or a copy of the \
+         object store. `aggregator store check` lists all lost objects"
     )]
     BadObject {
         /// The object's location.

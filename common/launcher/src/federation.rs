@@ -160,7 +160,10 @@ impl Federation {
 
     /// Suspends a process with SIGSTOP, or resumes it with SIGCONT.
     pub fn freeze(&mut self, participant: Participant, is_frozen: bool) -> Result<()> {
-        let process = self.running.get_mut(&participant).context("the participant's process is not running")?;
+        let process = self
+            .running
+            .get_mut(&participant)
+            .context("the participant's process is not running")?;
         process.signal(if is_frozen { Signal::SIGSTOP } else { Signal::SIGCONT })
     }
 
@@ -174,7 +177,9 @@ impl Federation {
         let Some(cluster) = &self.cluster else { return Ok(None) };
         // The command fails while no member is serving.
         let Ok(status) = self.aggregator.json(&["status"]) else { return Ok(None) };
-        let processes = status["processes"].as_array().context("the output of `aggregator status` has no list of processes")?;
+        let processes = status["processes"]
+            .as_array()
+            .context("the output of `aggregator status` has no list of processes")?;
         let contains_job = |jobs: &Vec<Value>| jobs.iter().any(|id| id == job);
         let owner =
             processes.iter().find(|process| process["jobs"].as_array().is_some_and(contains_job));

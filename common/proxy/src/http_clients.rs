@@ -87,7 +87,8 @@ fn error_with_proxy(
     error: &dyn std::error::Error,
 ) -> ureq::Error {
     let source = proxy.source;
-    let text = format!("{error} (through the proxy {proxy} set by {source}; NO_PROXY exempts a host)");
+    let text =
+        format!("{error} (through the proxy {proxy} set by {source}; NO_PROXY exempts a host)");
     io::Error::new(kind, text).into()
 }
 

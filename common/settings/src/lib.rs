@@ -103,7 +103,8 @@ fn diagnose(
 /// Deserializes a table by serialising it to text first, so that serde compiles only one TOML deserializer for each
 /// type.
 fn from_table<T: DeserializeOwned>(table: &Table) -> Result<T, SettingError> {
-    let mistake = |text: String| SettingError { field: WHOLE_FILE.to_owned(), problem: one_line(&text) };
+    let mistake =
+        |text: String| SettingError { field: WHOLE_FILE.to_owned(), problem: one_line(&text) };
     let text = toml::to_string(table).map_err(|error| mistake(error.to_string()))?;
     toml::from_str(&text).map_err(|mut error: toml::de::Error| {
         // Line numbers would refer to the regenerated text, so report the field's path instead.

@@ -211,8 +211,9 @@ impl<'a> SchemaChecker<'a> {
             let field = child_path(path, &key);
             if let Some(canonical) = alias(&key).filter(|canonical| names.contains(canonical)) {
                 if table.contains_key(canonical) {
-                    let problem =
-                        format!("is an alias of `{canonical}`, which is also set: remove one of the two settings");
+                    let problem = format!(
+                        "is an alias of `{canonical}`, which is also set: remove one of the two settings"
+                    );
                     self.report(field, problem);
                 } else {
                     table.insert(canonical.to_owned(), value);

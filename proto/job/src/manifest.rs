@@ -174,7 +174,9 @@ impl Manifest {
         if [&start.job, &start.state_hash].into_iter().all(is_hash) {
             return Ok(());
         }
-        Err(ManifestError::Start("the job hash and state hash must each have 64 lower-case hexadecimal digits".into()))
+        Err(ManifestError::Start(
+            "the job hash and state hash must each have 64 lower-case hexadecimal digits".into(),
+        ))
     }
 
     /// Whether the nonce marks the job as simulated. An aggregator's nonce starts with a user-chosen job name, but

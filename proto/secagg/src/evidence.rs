@@ -362,8 +362,8 @@ fn verify_altered_relay(
         return Err(EvidenceError::Inconclusive("the aggregator did not sign this relay"));
     }
     let relayed = relay.parcels.iter().find(|parcel| parcel.from == dealer);
-    let parcel =
-        relayed.ok_or(EvidenceError::Inconclusive("the relay contains no shares from the dealer"))?;
+    let parcel = relayed
+        .ok_or(EvidenceError::Inconclusive("the relay contains no shares from the dealer"))?;
     if commit.entry(parcel.to).is_some_and(|entry| entry.parcel != *parcel) {
         let violation = format!("altered the shares of node {dealer} for node {}", parcel.to);
         return Ok((Party::Aggregator, violation));

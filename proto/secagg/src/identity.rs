@@ -140,7 +140,9 @@ pub enum IdentityError {
     #[error("the document is not an Ed25519 private key in PKCS#8; restore it or enrol again")]
     Pkcs8,
     /// The cryptographic library failed.
-    #[error("the cryptographic library failed to generate a key; check the system's randomness source")]
+    #[error(
+        "the cryptographic library failed to generate a key; check the system's randomness source"
+    )]
     Library,
 }
 

@@ -68,7 +68,10 @@ impl ChunkStream {
             return Err(format!("sent two different versions of chunk {index}"));
         }
         if position != self.hashes.len() {
-            return Err(format!("sent chunk {index}, but chunk {} was expected", self.hashes.len()));
+            return Err(format!(
+                "sent chunk {index}, but chunk {} was expected",
+                self.hashes.len()
+            ));
         }
         let expected_count = chunk_range(self.shape.length, position).len();
         if expected_count == 0 {

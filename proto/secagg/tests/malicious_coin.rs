@@ -53,7 +53,8 @@ fn all_parties_derive_the_same_graph_from_the_coins() {
 
 #[test]
 fn node_rejects_an_incomplete_coin_list() {
-    let expected_text = "sent graph randomness for a set of nodes that differs from the epoch's members";
+    let expected_text =
+        "sent graph randomness for a set of nodes that differs from the epoch's members";
     assert_blames(
         deliver_altered_peers(|peers| peers.coins.truncate(15)),
         AGGREGATOR,
@@ -126,7 +127,8 @@ fn inconsistent_hello_lists_are_detected() {
         coins.push((NodeIndex(node), reveal.coin));
     }
     let peers = EpochPeers { context: list.context, coins, keys: Vec::new() };
-    let expected_text = "sent graph randomness for a set of nodes that differs from the epoch's members";
+    let expected_text =
+        "sent graph randomness for a set of nodes that differs from the epoch's members";
     assert_blames(state.on_peers(peers), AGGREGATOR, expected_text);
 }
 
@@ -136,7 +138,8 @@ fn aggregator_rejects_early_invalid_or_copied_coins() {
     let (one, party) = (NodeIndex(1), Party::Node(NodeIndex(1)));
     let context = setup.start.context;
     let early = EpochReveal { context, roll: context, coin: [1; 32] };
-    let expected_text = "revealed its graph randomness before it received the other nodes' commitments";
+    let expected_text =
+        "revealed its graph randomness before it received the other nodes' commitments";
     assert_blames(setup.server.handle(one, early.into()), party, expected_text);
     let list = setup.collect_hellos();
     let (_, reveal) = setup.deliver_hellos(1, &list).unwrap();

@@ -58,7 +58,11 @@ fn malformed_or_unsigned_commit_evicts_its_sender() {
         commit.signature[5] ^= 1;
         vec![commit.into()]
     });
-    assert_cheater_evicted(unsigned, "sent a message of type RoundCommit with a bad signature", false);
+    assert_cheater_evicted(
+        unsigned,
+        "sent a message of type RoundCommit with a bad signature",
+        false,
+    );
 }
 
 #[test]
@@ -207,12 +211,14 @@ fn bad_parcels_to_many_name_the_dealer_although_the_attempt_ends() {
     let outcome = run(&mut cluster, &view, &vectors, script);
     let abort = outcome.aborted.as_ref().unwrap();
     assert_eq!(abort.reason, AbortReason::TooFewReady);
-    let expected_text = "shares between it and node 0, 1, 3 were refused by their recipient".to_owned();
+    let expected_text =
+        "shares between it and node 0, 1, 3 were refused by their recipient".to_owned();
     assert_eq!(outcome.evicted, BTreeMap::from([(CHEATER, expected_text)]));
     // The complaints were sent before their nodes stopped.
     assert_eq!(outcome.complaints.len(), 3);
     for complainant in [0, 1, 3].map(NodeIndex) {
-        let expected_text = "cannot use the shares of nodes 2, and too few nodes remain to continue";
+        let expected_text =
+            "cannot use the shares of nodes 2, and too few nodes remain to continue";
         assert_disputes::<()>(Err(outcome.faults[&complainant].clone()), 2, expected_text);
         assert_eq!(outcome.nodes[&complainant].phase(), NodePhase::Faulted);
     }
@@ -329,7 +335,11 @@ fn invalid_complaint_evicts_its_sender() {
         let complaint = Complaint { context: message.context(), against, signature: [0; 64] };
         vec![complaint.signed_by(&six_node_cluster().identities[3]).into(), message]
     });
-    assert_cheater_evicted(in_anothers_name, "sent a message of type Complaint with a bad signature", false);
+    assert_cheater_evicted(
+        in_anothers_name,
+        "sent a message of type Complaint with a bad signature",
+        false,
+    );
     let early = cheat(Kind::RoundCommit, |identity, message| {
         let against = set_of_six(&[1]);
         let complaint = Complaint { context: message.context(), against, signature: [0; 64] };

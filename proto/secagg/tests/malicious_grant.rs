@@ -120,7 +120,11 @@ fn node_rejects_an_upload_turn_that_skips_chunks() {
     let (mut outcome, message) = run_until(&mut cluster, Kind::SurvivorManifest);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     let turn = UploadTurn { context: message.context(), first_chunk: 2 };
-    assert_blames(node.handle(turn.into()), Party::Aggregator, "asked for chunk 2, but the upload's chunk count is 1");
+    assert_blames(
+        node.handle(turn.into()),
+        Party::Aggregator,
+        "asked for chunk 2, but the upload's chunk count is 1",
+    );
 }
 
 /// The node reconnects while its charge is being persisted, and the aggregator repeats the turn. This is not a
@@ -144,7 +148,8 @@ fn node_rejects_an_upload_turn_before_the_grant() {
     let (mut outcome, grant) = run_until(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     let turn = UploadTurn { context: grant.context(), first_chunk: 0 };
-    let expected_text = "sent a message of type UploadTurn while this node was waiting for permission";
+    let expected_text =
+        "sent a message of type UploadTurn while this node was waiting for permission";
     assert_blames(node.handle(turn.into()), Party::Aggregator, expected_text);
 }
 
@@ -238,7 +243,8 @@ fn late_upload_turns_and_sum_chunks_are_ignored() {
         data: vec![0; 12].into(),
     };
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
-    let expected_text = "sent a message of type SumChunk while this node was waiting for the list of survivors";
+    let expected_text =
+        "sent a message of type SumChunk while this node was waiting for the list of survivors";
     assert_blames(node.handle(chunk.into()), Party::Aggregator, expected_text);
 }
 

@@ -198,10 +198,19 @@ fn the_aggregator_refuses_bad_encapsulations_and_goes_on() {
         assert_blames(setup.server.handle(zero, kem.into()), Party::Node(zero), expected_text);
     };
     assert_rejected(&|kem| kem.parcels[0].ciphertext[0] ^= 1, "bad signature");
-    assert_rejected(&|kem| drop(kem.parcels.pop()), "for a set of nodes that differs from its peers");
-    assert_rejected(&|kem| kem.parcels.swap(0, 1), "for a set of nodes that differs from its peers");
+    assert_rejected(
+        &|kem| drop(kem.parcels.pop()),
+        "for a set of nodes that differs from its peers",
+    );
+    assert_rejected(
+        &|kem| kem.parcels.swap(0, 1),
+        "for a set of nodes that differs from its peers",
+    );
     assert_rejected(&|kem| kem.transcript.0[0] ^= 1, "under another transcript");
-    assert_rejected(&|kem| *kem = kems[1].clone(), "for a set of nodes that differs from its peers");
+    assert_rejected(
+        &|kem| *kem = kems[1].clone(),
+        "for a set of nodes that differs from its peers",
+    );
     assert_rejected(&|kem| kem.parcels[1].from = NodeIndex(1), "bad signature");
     // The first message is accepted, and a different second one is rejected.
     assert!(setup.server.handle(zero, kems[0].clone().into()).unwrap().is_empty());
@@ -241,7 +250,11 @@ fn aggregator_rejects_forged_or_conflicting_confirmations() {
     let mut second = dones[1].clone();
     second.without.insert(NodeIndex(3));
     let second = second.signed_by(&setup.identities[1]);
-    assert_blames(setup.server.handle(one, second.into()), party, "two different key confirmations");
+    assert_blames(
+        setup.server.handle(one, second.into()),
+        party,
+        "two different key confirmations",
+    );
     for node in [0u16, 2, 3] {
         let done = dones[usize::from(node)].clone();
         setup.server.handle(NodeIndex(node), done.into()).unwrap();

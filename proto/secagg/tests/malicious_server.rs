@@ -213,7 +213,10 @@ fn node_stops_if_too_many_share_ciphertexts_are_invalid() {
     });
     let fault = &outcome.faults[&VICTIM];
     assert!(matches!(fault, Fault::Disputed { node: NodeIndex(1), .. }), "{fault}");
-    assert!(fault.to_string().contains("nodes 1, 2, and too few nodes remain to continue"), "{fault}");
+    assert!(
+        fault.to_string().contains("nodes 1, 2, and too few nodes remain to continue"),
+        "{fault}"
+    );
     assert_eq!(fault.suspects(), [Party::Node(NodeIndex(1)), Party::Aggregator]);
     assert_eq!(fault.blamed(), None);
     assert!(!outcome.charged.contains_key(&VICTIM));

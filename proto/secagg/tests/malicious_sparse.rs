@@ -108,7 +108,8 @@ fn too_many_altered_ciphertexts_leave_too_few_holders() {
     });
     let fault = &outcome.faults[&VICTIM];
     let refused = NodeSet::from_nodes(16, dealers.iter().copied());
-    let expected_text = format!("the shares of nodes {refused}, and too few nodes remain to continue");
+    let expected_text =
+        format!("the shares of nodes {refused}, and too few nodes remain to continue");
     assert!(fault.to_string().contains(&expected_text), "{fault}");
     assert_eq!(fault.suspects(), [Party::Node(dealers[0]), Party::Aggregator]);
 }

@@ -55,7 +55,10 @@ fn node_rejects_survivors_outside_the_granted_set() {
 fn node_rejects_a_manifest_with_a_wrong_grant_or_roots() {
     // P2 is the protocol's name for the set of nodes that were granted an upload.
     assert_refused(&with_manifest(|m| m.granted_hash = Digest::ZERO), "different P2");
-    assert_refused(&with_manifest(|m| m.roots[0] = Digest::ZERO), "the wrong root hash for this node");
+    assert_refused(
+        &with_manifest(|m| m.roots[0] = Digest::ZERO),
+        "the wrong root hash for this node",
+    );
     assert_refused(&with_manifest(|m| m.roots.swap(0, 1)), "the wrong root hash for this node");
     assert_refused(&with_manifest(|m| m.roots.truncate(4)), "number of root hashes");
 }
@@ -150,7 +153,8 @@ fn node_without_a_manifest_reveals_no_shares() {
     // The victim rejects the quorum's signatures, because it has not received the manifest.
     let mut nodes = outcome.nodes;
     let quorum = tap.sent_to(1, Kind::SurvivorQc);
-    let expected_text = "sent a message of type SurvivorQc while this node was waiting for the list of survivors";
+    let expected_text =
+        "sent a message of type SurvivorQc while this node was waiting for the list of survivors";
     assert_blames(nodes.get_mut(&VICTIM).unwrap().handle(quorum), Party::Aggregator, expected_text);
 }
 
@@ -306,8 +310,7 @@ fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
         ..Script::default()
     };
     let outcome = run(&mut cluster, &view, &vectors, script);
-    let expected_text =
-        "no quorum on the manifest after excluding nodes 4, 6, whose acknowledgement tags are invalid: 6 signatures";
+    let expected_text = "no quorum on the manifest after excluding nodes 4, 6, whose acknowledgement tags are invalid: 6 signatures";
     assert_disputed(&outcome, 4, expected_text);
     assert_eq!(outcome.faults.len(), 1);
     assert!(outcome.evicted.is_empty() && outcome.certified.is_some(), "{outcome:?}");

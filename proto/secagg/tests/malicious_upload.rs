@@ -91,7 +91,11 @@ fn conflicting_chunks_or_a_wrong_root_evict_the_sender() {
         chunk.data[0] ^= 1;
         vec![chunk]
     });
-    assert_cheater_evicted(altered, "signed a root hash that does not match the vector it sent", false);
+    assert_cheater_evicted(
+        altered,
+        "signed a root hash that does not match the vector it sent",
+        false,
+    );
 }
 
 /// Padding bits after the last lane must be zero, or they could carry unchecked data.
@@ -156,7 +160,10 @@ fn masked_done_before_the_upload_turn_evicts_its_sender() {
         let done = MaskedDone { context, granted_hash, root: Digest::ZERO, signature: [0; 64] };
         done.signed_by(&cluster.identities[5]).into()
     };
-    assert_last_node_evicted(out_of_turn(done), "reported a complete upload before it was its turn");
+    assert_last_node_evicted(
+        out_of_turn(done),
+        "reported a complete upload before it was its turn",
+    );
 }
 
 /// Chunks after the end of an upload do not change the sum. A reconnect can cause them, so the sender is not evicted.
@@ -195,7 +202,11 @@ fn masking_against_a_different_grant_evicts_the_sender() {
         done.granted_hash = Digest::ZERO;
         vec![done.signed_by(identity).into()]
     });
-    assert_cheater_evicted(other_set, "masked its vector for a set of nodes that differs from the granted set", false);
+    assert_cheater_evicted(
+        other_set,
+        "masked its vector for a set of nodes that differs from the granted set",
+        false,
+    );
 }
 
 #[test]

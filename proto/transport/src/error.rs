@@ -58,8 +58,8 @@ pub enum TransportError {
     NameMismatch { endpoint: String, problem: String },
     /// The server's certificate was not issued by the federation's certificate authority (CA).
     #[error(
-        "{endpoint}: the server's certificate was not issued by the federation's certificate authority; an attacker may be \
-         intercepting the connection, or the aggregator has a new authority"
+        "{endpoint}: the server's certificate was not issued by the federation's certificate authority; an attacker \
+         may be intercepting the connection, or the aggregator has a new authority"
     )]
     ForeignServer { endpoint: String },
     /// The server does not present the CA whose fingerprint is in the enrolment token.
@@ -273,10 +273,9 @@ impl TransportError {
             AlertDescription::CertificateRevoked => Self::Revoked { endpoint },
             // A port that serves web pages offers different ALPN protocols from the aggregator's gRPC port.
             AlertDescription::NoApplicationProtocol => Self::WebPages { endpoint },
-            AlertDescription::ProtocolVersion => Self::Handshake {
-                endpoint,
-                problem: "the server does not support TLS 1.3".into(),
-            },
+            AlertDescription::ProtocolVersion => {
+                Self::Handshake { endpoint, problem: "the server does not support TLS 1.3".into() }
+            }
             other => Self::Handshake { endpoint, problem: format!("alert {other:?}") },
         }
     }

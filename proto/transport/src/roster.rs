@@ -35,7 +35,8 @@ pub struct RosterFingerprint {
 /// Text that is not the fingerprint of a roster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a roster fingerprint is the number of agencies, a colon and 16 groups of four hex digits, as in 5:9a7a-1f33-...; enter the complete fingerprint"
+    "a roster fingerprint is the number of agencies, a colon and 16 groups of four hex digits, as in 5:9a7a-1f33-...; \
+     enter the complete fingerprint"
 )]
 pub struct InvalidRosterFingerprint;
 

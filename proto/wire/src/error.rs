@@ -14,7 +14,9 @@ pub enum WireError {
         field: &'static str,
     },
     /// Bytes, text or a list of a forbidden length.
-    #[error("frame from the peer: {field} has length {found}, but the allowed range is {min} to {max}")]
+    #[error(
+        "frame from the peer: {field} has length {found}, but the allowed range is {min} to {max}"
+    )]
     Length {
         /// The field.
         field: &'static str,

@@ -117,7 +117,10 @@ mod tests {
         let mut rng = super::super::setting::audit_rng(seed, 0);
         let mut draw = || normal_quantile((rng.next_u64() >> 11) as f64 / (1_u64 << 53) as f64);
         let without_canary = (0..count).map(|_| draw()).collect();
-        NeighbourProjections { without_canary, with_canary: (0..count).map(|_| mu + draw()).collect() }
+        NeighbourProjections {
+            without_canary,
+            with_canary: (0..count).map(|_| mu + draw()).collect(),
+        }
     }
 
     #[test]
@@ -137,7 +140,8 @@ mod tests {
     #[test]
     fn bound_is_symmetric_and_near_zero_for_equal_distributions() {
         let NeighbourProjections { without_canary, with_canary } = normal(1.5, 10_000, 1);
-        let swapped = NeighbourProjections { without_canary: with_canary, with_canary: without_canary };
+        let swapped =
+            NeighbourProjections { without_canary: with_canary, with_canary: without_canary };
         assert!(epsilon_lower_bound(&swapped, 1e-2, 0.95) > 2.0);
         assert!(epsilon_lower_bound(&normal(0.0, 10_000, 2), 0.0, 0.95) < 0.2);
         assert_eq!(epsilon_lower_bound(&NeighbourProjections::default(), 1e-5, 0.95), 0.0);
@@ -145,7 +149,8 @@ mod tests {
 
     #[test]
     fn separable_releases_give_the_clopper_pearson_limit() {
-        let separable = NeighbourProjections { without_canary: vec![0.0; 2000], with_canary: vec![1.0; 2000] };
+        let separable =
+            NeighbourProjections { without_canary: vec![0.0; 2000], with_canary: vec![1.0; 2000] };
         let bound = epsilon_lower_bound(&separable, 1e-5, 0.95);
         // With 1000 held-out releases, the Clopper-Pearson bounds are 0.9963 and 0.0037, whose log ratio is 5.6.
         assert!((bound - 5.6).abs() < 0.05, "{bound}");

@@ -71,12 +71,12 @@ pub fn build_dataset(spec: &DataSpec, records: &[Record]) -> Result<Dataset, Sim
     };
     let label = &spec.label;
     if label.duration.is_some() {
-        let text =
-            "the audit generates records with a class label; it does not support time-to-event labels yet";
+        let text = "the audit generates records with a class label; it does not support time-to-event labels yet";
         return Err(SimulationError::Settings(text.into()));
     }
     if label.exposure.is_some() {
-        let text = "the audit generates records with one label; it does not support exposures yet: remove data.label.exposure";
+        let text = "the audit generates records with one label; it does not support exposures yet: remove \
+            data.label.exposure";
         return Err(SimulationError::Settings(text.into()));
     }
     let columns: Vec<_> = spec.features.iter().flat_map(FeatureSpec::columns).collect();

@@ -10,7 +10,7 @@ use tributary_job::draft::{
 };
 use tributary_job::spec::{BoundsFrom, FeatureSpec};
 
-use super::options::{Options, ColumnOverride, Roles};
+use super::options::{ColumnOverride, Options, Roles};
 use super::plan::Plan;
 use super::split::{agencies, merged_sites};
 use crate::decide::categories::{self, Threshold};

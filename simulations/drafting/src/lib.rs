@@ -64,8 +64,10 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     if let Some(existing) =
         [&job, &scenario].into_iter().find(|path| path.exists() && !options.replace)
     {
-        let text =
-            format!("{} already exists: choose a different --out directory, or pass --replace", existing.display());
+        let text = format!(
+            "{} already exists: choose a different --out directory, or pass --replace",
+            existing.display()
+        );
         return Err(SimulationError::Settings(text));
     }
     options
@@ -130,8 +132,9 @@ fn draft_prediction(
     let reader = TextTable::open(file)?;
     let roles = Roles::new(options, &reader)?;
     let names = reader.names().to_vec();
-    let categories: Vec<usize> =
-        (0..names.len()).filter(|index| roles.readings[*index] == ColumnOverride::Category).collect();
+    let categories: Vec<usize> = (0..names.len())
+        .filter(|index| roles.readings[*index] == ColumnOverride::Category)
+        .collect();
     let columns = Columns::read(reader, roles.person, &categories)?;
     let mut drafting = Drafting { options, file, roles: &roles, columns, plan: Plan::new(file) };
     let draft = drafting.draft(origin, dataset, ask)?;

@@ -44,7 +44,8 @@ fn sites(site: &Column) -> Result<Vec<String>, String> {
     names.dedup();
     if names.len() < 3 {
         return Err(format!(
-            "column {:?} has {} values, but a job needs at least three agencies: remove --site to split the rows at random",
+            "column {:?} has {} values, but a job needs at least three agencies: remove --site to split the rows at \
+             random",
             site.name,
             site_values.len()
         ));

@@ -110,7 +110,11 @@ fn find_verified_file(package: &Package, dest: &Path) -> Result<PathBuf> {
         "{} does not have the pinned SHA-256 {} ({}): the package index served a different file, which was not used",
         package.requirement(),
         package.sha256,
-        if mismatches.is_empty() { "pip did not download any file".to_owned() } else { mismatches.join(", ") }
+        if mismatches.is_empty() {
+            "pip did not download any file".to_owned()
+        } else {
+            mismatches.join(", ")
+        }
     )
 }
 

@@ -149,7 +149,8 @@ fn weather(text: &[u8]) -> Result<HashMap<(String, Date, u8), Weather>> {
 fn planes(text: &[u8]) -> Result<HashMap<String, Aircraft>> {
     let (columns, mut planes) = (["tailnum", "year", "seats", "engines", "engine"], HashMap::new());
     for_each(("planes.csv", text), columns, |[tail, year, rest @ ..]| {
-        planes.insert(tail.text(), Aircraft { year: year.optional()?, cells: rest.map(Cell::text) });
+        planes
+            .insert(tail.text(), Aircraft { year: year.optional()?, cells: rest.map(Cell::text) });
         Ok(())
     })?;
     Ok(planes)

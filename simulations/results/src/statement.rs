@@ -86,18 +86,23 @@ pub fn check(path: &Path, replayed: &Replay) -> Result<PrivacyStatement, Simulat
     if derived.simulation != stated.simulation
         && !(derived.simulation.is_some() && has_legacy_simulation_mark)
     {
-        return Err(refuse("the privacy statement does not say whether, or how, the run was simulated".into()));
+        return Err(refuse(
+            "the privacy statement does not say whether, or how, the run was simulated".into(),
+        ));
     }
     if stated.bounds_from_table != derived.bounds_from_table {
         return Err(refuse(
-            "the privacy statement differs from the job on whether bounds were read from a table".into(),
+            "the privacy statement differs from the job on whether bounds were read from a table"
+                .into(),
         ));
     }
     if stated.about.job_hash != derived.about.job_hash {
         return Err(refuse("the privacy statement belongs to another job".into()));
     }
     if stated.about.unit != derived.about.unit || stated.mode != derived.mode {
-        return Err(refuse("the statement's privacy mode or privacy unit differs from the job's".into()));
+        return Err(refuse(
+            "the statement's privacy mode or privacy unit differs from the job's".into(),
+        ));
     }
     if stated.claims.is_some() {
         let (claimed, reserved_job) = (stated.job(), derived.job());
@@ -116,7 +121,9 @@ pub fn check(path: &Path, replayed: &Replay) -> Result<PrivacyStatement, Simulat
         }
     }
     if stated.wording() != derived.wording() {
-        return Err(refuse("the privacy statement's format does not match the job's manifest version".into()));
+        return Err(refuse(
+            "the privacy statement's format does not match the job's manifest version".into(),
+        ));
     }
     Ok(stated)
 }

@@ -22,8 +22,8 @@ pub fn find_sweep_key(text: &str) -> Option<&'static str> {
 pub fn misplaced_job_key_advice(text: &str) -> Option<String> {
     let keys: Table = toml::from_str(text).ok()?;
     if keys.contains_key("dataset") && !keys.contains_key("job") {
-        let text = "is a job file, not a scenario: a scenario refers to a job file, as in job = \"job.toml\", and says where the \
-                    records come from";
+        let text = "is a job file, not a scenario: a scenario refers to a job file, as in job = \"job.toml\", and \
+            says where the records come from";
         return Some(text.to_owned());
     }
     SHORTHAND_KEYS.into_iter().find_map(|(section, names)| {

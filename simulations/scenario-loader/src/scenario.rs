@@ -111,7 +111,10 @@ impl Scenario {
         let refuse = |problem: String| SimulationError::Scenario { path: path.to_owned(), problem };
         let file: ScenarioFile = tributary_settings::read(text).map_err(|e| {
             let sweep_advice = find_sweep_key(text).map(|key| {
-                format!("{key}: is a sweep setting: run this file with `simulate sweep {}`", quoted(path))
+                format!(
+                    "{key}: is a sweep setting: run this file with `simulate sweep {}`",
+                    quoted(path)
+                )
             });
             refuse(
                 sweep_advice
@@ -342,7 +345,10 @@ fn override_job(
     }
     if let Some(count) = agencies {
         if count > job.agencies.len() {
-            return Err(format!("agencies: {count} requested, but the job lists only {}", job.agencies.len()));
+            return Err(format!(
+                "agencies: {count} requested, but the job lists only {}",
+                job.agencies.len()
+            ));
         }
         job.agencies.truncate(count);
     }

@@ -226,7 +226,8 @@ fn exported_model_is_complete_and_verifies() {
     let tensors = safetensors::SafeTensors::deserialize(&bytes).unwrap();
     assert_eq!(tensors.tensor("layers.0.weight").unwrap().shape(), [8, 7]);
     let verdict = verify(RESULTS.path(), None).unwrap().to_string();
-    for words in ["A SIMULATION", "41 of 41 certified", "matches the last state", "recomputed, epsilon"]
+    for words in
+        ["A SIMULATION", "41 of 41 certified", "matches the last state", "recomputed, epsilon"]
     {
         assert!(verdict.contains(words), "{words} in\n{verdict}");
     }

@@ -43,7 +43,8 @@ fn remote_client_runs_a_job_from_submission_to_evidence() {
     call_with_identity(&ada, &release).refused(&["specify a new folder"]);
     let other = root.join("other");
     let release = ["model", "release", &id, "--out", other.to_str().unwrap()];
-    call_with_identity(&carl, &release).refused(&["FetchRelease may be called only by", "auditor/carl"]);
+    call_with_identity(&carl, &release)
+        .refused(&["FetchRelease may be called only by", "auditor/carl"]);
 
     // The auditor downloads the evidence, byte for byte what the aggregator would export.
     let out = root.join("audited");
@@ -61,10 +62,12 @@ fn remote_client_runs_a_job_from_submission_to_evidence() {
     let evidence = ["job", "export", &id, "--out", unused_path];
     call_with_identity(&ada, &evidence).refused(&["trains a model", "an operator or an auditor"]);
     let fetch = ["model", "export", &id, "--out", unused_path];
-    call_with_identity(&carl, &fetch).refused(&["FetchModel may be called only by", "auditor/carl"]);
+    call_with_identity(&carl, &fetch)
+        .refused(&["FetchModel may be called only by", "auditor/carl"]);
     call_with_identity(&carl, &["job", "submit", file])
         .refused(&["SubmitJob may be called only by", "researcher"]);
-    call_with_identity(&ada, &["node", "revoke", "north"]).refused(&["Revoke may be called only by an operator"]);
+    call_with_identity(&ada, &["node", "revoke", "north"])
+        .refused(&["Revoke may be called only by an operator"]);
     let token = ["enrol", "token", "--agency", "west"];
     call_with_identity(&carl, &token).refused(&["IssueToken may be called only by an operator"]);
     // A node's certificate grants no user role.

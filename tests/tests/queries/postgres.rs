@@ -66,8 +66,8 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
     add("b", &other).ok();
     assert_eq!(server.query_count(), before + 3);
     let wrong = write("c.toml", "", 5432, "SELECT id FROM nothing");
-    let message =
-        add("c", &wrong).refused(&["c.toml could not be registered", "PostgreSQL: preparing the query: relation"]);
+    let message = add("c", &wrong)
+        .refused(&["c.toml could not be registered", "PostgreSQL: preparing the query: relation"]);
     assert_eq!(
         (message.matches("nothing").count(), message.matches("c.toml").count()),
         (1, 1),

@@ -59,7 +59,9 @@ fn stalled_handshakes_are_closed_and_do_not_block_a_job() {
     assert!(closed.load(Ordering::Relaxed));
     let log = federation.aggregator.process().log();
     assert!(
-        log.contains(&format!("handshakes from this address (limit: {MAX_HANDSHAKES_PER_ADDRESS})")),
+        log.contains(&format!(
+            "handshakes from this address (limit: {MAX_HANDSHAKES_PER_ADDRESS})"
+        )),
         "{log}"
     );
     assert!(

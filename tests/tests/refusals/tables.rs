@@ -22,7 +22,8 @@ fn malformed_or_duplicate_table_is_not_registered() {
         "header has 4",
     ]);
     try_add_dataset(node, "").refused(&["more.csv could not be registered", "empty"]);
-    try_add_dataset(node, &format!("{HEADER}\n")).refused(&["more.csv could not be registered", "empty"]);
+    try_add_dataset(node, &format!("{HEADER}\n"))
+        .refused(&["more.csv could not be registered", "empty"]);
     // Registering the same records under another name is refused, because they would get a second privacy budget.
     let toy = node.dir().join("toy.csv");
     let toy = toy.to_str().unwrap();

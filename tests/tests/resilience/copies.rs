@@ -44,7 +44,8 @@ fn older_node_copy_stays_offline_until_it_absorbs_the_newer_ledger() {
     copy.serve();
     copy.wait_for_session();
     let isle = federation.node("isle");
-    isle.process().wait_for_log("two copies of the data directory of isle are in use", SHORT_TIMEOUT);
+    isle.process()
+        .wait_for_log("two copies of the data directory of isle are in use", SHORT_TIMEOUT);
     isle.process().wait_for_log("stays connected", SHORT_TIMEOUT);
 
     let next = federation.aggregator.submit(&federation.job(2));

@@ -144,7 +144,9 @@ fn running_job_migrates_to_postgresql_and_back_despite_failures() {
     });
     // Modified objects are rejected, and the job waits until they are restored.
     let aggregator = &mut federation.aggregator;
-    aggregator.process().wait_for_log("was changed: its SHA-256 hash does not match its name", SHORT_TIMEOUT);
+    aggregator
+        .process()
+        .wait_for_log("was changed: its SHA-256 hash does not match its name", SHORT_TIMEOUT);
     let backup = format!("{}/backup.tar", root.display());
     aggregator.call(&["store", "check"]).refused(&["objects are lost", "Restore them"]);
     assert_eq!(aggregator.status(&job)["state"], "training");

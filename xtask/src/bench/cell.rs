@@ -51,7 +51,8 @@ impl Cell {
     pub fn read(&self, output: &str) -> Result<Vec<Value>> {
         let lines = output.lines().map(str::trim).filter(|line| line.starts_with('{'));
         let parse = |line: &str| {
-            serde_json::from_str(line).with_context(|| format!("an output line is not JSON: {line:.120}"))
+            serde_json::from_str(line)
+                .with_context(|| format!("an output line is not JSON: {line:.120}"))
         };
         let lines = lines.map(parse).collect::<Result<Vec<Value>>>()?;
         for (fields, field) in &self.required_lines {

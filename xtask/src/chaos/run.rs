@@ -220,9 +220,9 @@ fn check(
     summary.model_distance = summary.model_distance.max(distance);
     if distance > MAX_MODEL_DISTANCE {
         summary.wrong_sums += 1;
-        summary
-            .findings
-            .push(format!("{id}: a parameter differs by {distance} from the fault-free reference model"));
+        summary.findings.push(format!(
+            "{id}: a parameter differs by {distance} from the fault-free reference model"
+        ));
     }
     let job_log =
         fs::read_to_string(folder.join("rounds.jsonl")).context("cannot read the job log")?;

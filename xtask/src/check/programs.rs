@@ -42,8 +42,11 @@ pub fn parse_cargo_messages(messages: &str) -> Result<Vec<Program>> {
         let text = |pointer| message.pointer(pointer).and_then(Value::as_str);
         let is_test = message.pointer("/profile/test") == Some(&Value::Bool(true));
         let (true, Some(path)) = (is_test, text("/executable")) else { continue };
-        let manifest = text("/manifest_path").context("cargo reported a test executable without a package")?;
-        let folder = Path::new(manifest).parent().context("cargo reported a manifest path without a parent folder")?;
+        let manifest =
+            text("/manifest_path").context("cargo reported a test executable without a package")?;
+        let folder = Path::new(manifest)
+            .parent()
+            .context("cargo reported a manifest path without a parent folder")?;
         // A package ID is `path+file:///folder#name@version`. The name is omitted if it equals the folder's name.
         let id = text("/package_id").unwrap_or_default();
         let id = id.rsplit_once('#').map_or("", |(_, name)| name);

@@ -40,8 +40,8 @@ pub fn print(
 ) -> Result<()> {
     let path = context.out.path("summary.json");
     let text = files::read_text(&path)?;
-    let summary: Summary = serde_json::from_str(&text)
-        .with_context(|| format!("cannot parse {}", path.display()))?;
+    let summary: Summary =
+        serde_json::from_str(&text).with_context(|| format!("cannot parse {}", path.display()))?;
     println!("{}", summary.describe(context.job.agencies.len(), crash_plan));
     if context.job.is_shortened {
         println!("  The run was shortened, so the full demo's targets do not apply.");

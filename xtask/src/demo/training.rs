@@ -32,7 +32,8 @@ pub fn watch(
         show(&bar, &status, agencies.len());
         match status.state {
             State::Failed => {
-                let reason = if status.reason.is_empty() { "no reason given" } else { &status.reason };
+                let reason =
+                    if status.reason.is_empty() { "no reason given" } else { &status.reason };
                 return Err(federation.failure(&format!("says that the job failed: {reason}")));
             }
             State::Done => break,
@@ -61,7 +62,8 @@ pub fn watch(
         crash_plan.take_if(|crash_plan| crash_plan.done != Some(Action::Restart))
     {
         println!(
-            "  note: training finished before a node could be killed and restarted; increase --rounds to see a node recover"
+            "  note: training finished before a node could be killed and restarted; increase --rounds to see a node \
+             recover"
         );
         if unfinished.done.is_some() {
             federation.start(federation.node(&unfinished.victim)?)?;

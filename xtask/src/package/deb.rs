@@ -52,7 +52,10 @@ pub fn make(
     staging.install_unit(package)?;
 
     let minor = |version: &String| version.rsplit('.').next().and_then(|m| m.parse::<u32>().ok());
-    let glibc = glibc_versions.iter().max_by_key(|version| minor(version)).context("no executable to package")?;
+    let glibc = glibc_versions
+        .iter()
+        .max_by_key(|version| minor(version))
+        .context("no executable to package")?;
     let values = [
         ("@VERSION@", version),
         ("@ARCHITECTURE@", architecture),

@@ -27,7 +27,8 @@ pub fn make(repo: &Repo, profile: Profile, out: &Path) -> Result<PathBuf> {
         Profile::Release => "--compatibility pypi",
     };
     pip.env("MATURIN_PEP517_ARGS", arguments);
-    let advice = "pip could not build the wheel; it needs a package index that has maturin (set PIP_INDEX_URL to use another index)";
+    let advice = "pip could not build the wheel; it needs a package index that has maturin (set PIP_INDEX_URL to use \
+        another index)";
     run_in_terminal(&mut pip).context(advice)?;
     let is_wheel = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "whl");
     let built_wheel = files::list_recursively(&work)?.into_iter().find(is_wheel);

@@ -99,7 +99,8 @@ mod tests {
         let entries = [("t/lib/a.so", "A"), ("t/lib/b.so", "B"), ("t/inc/x/y.h", "Y")];
         let wheel = wheel(dir.path(), &entries);
         let out = dir.path().join("out");
-        let picks = [WheelEntry::File("t/lib/a.so", "lib/a.so"), WheelEntry::Tree("t/inc/", "include")];
+        let picks =
+            [WheelEntry::File("t/lib/a.so", "lib/a.so"), WheelEntry::Tree("t/inc/", "include")];
         let count = unpack(&wheel, &picks, &out, &ProgressBar::hidden()).unwrap();
         assert_eq!(count, 2);
         assert_eq!(fs::read_to_string(out.join("lib/a.so")).unwrap(), "A");
@@ -121,7 +122,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let wheel = wheel(dir.path(), &[("inc/ok.h", "ok"), ("inc/../../evil.h", "evil")]);
         let out = dir.path().join("deep").join("out");
-        unpack(&wheel, &[WheelEntry::Tree("inc/", "include")], &out, &ProgressBar::hidden()).unwrap();
+        unpack(&wheel, &[WheelEntry::Tree("inc/", "include")], &out, &ProgressBar::hidden())
+            .unwrap();
         assert!(out.join("include/ok.h").is_file());
         for stray in [dir.path().join("evil.h"), dir.path().join("deep/evil.h")] {
             assert!(!stray.exists(), "{}", stray.display());

@@ -35,7 +35,8 @@ pub struct BytePairs {
 pub fn train_tokenizer(texts: &[String], vocabulary: u32) -> Result<BytePairs, DataError> {
     if vocabulary < MIN_VOCABULARY {
         let problem = format!(
-            "a vocabulary of {vocabulary} tokens is too small: the byte tokens and the end-of-text token already need {MIN_VOCABULARY} entries"
+            "a vocabulary of {vocabulary} tokens is too small: the byte tokens and the end-of-text token already need \
+             {MIN_VOCABULARY} entries"
         );
         return Err(DataError::Tokenizer { problem });
     }

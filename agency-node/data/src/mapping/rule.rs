@@ -103,7 +103,9 @@ impl Rule {
             (Some(_), Some(_), true) => {
                 return Err("set either `default` or `keep_others`, not both".into());
             }
-            (Some(values), _, _) if values.is_empty() => return Err("the code table `values` is empty".into()),
+            (Some(values), _, _) if values.is_empty() => {
+                return Err("the code table `values` is empty".into());
+            }
             (Some(values), default, keep) => {
                 let others = match default {
                     Some(value) => UnlistedCodePolicy::Value(value),
@@ -118,7 +120,9 @@ impl Rule {
                     UnlistedCodePolicy::Missing => {
                         ValueIndex::new((0..).zip(values.keys().map(String::as_str)))
                     }
-                    UnlistedCodePolicy::Kept | UnlistedCodePolicy::Value(_) => ValueIndex::default(),
+                    UnlistedCodePolicy::Kept | UnlistedCodePolicy::Value(_) => {
+                        ValueIndex::default()
+                    }
                 };
                 Some(CodeTable {
                     targets: values.values().cloned().collect(),

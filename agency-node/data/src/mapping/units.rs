@@ -62,7 +62,9 @@ const UNITS: &[(&str, &str, f64, f64)] = &[
 /// A description of the problem, which lists the supported units if one is unknown.
 pub(super) fn conversion(text: &str) -> Result<(f64, f64), String> {
     let Some((from, to)) = text.split_once("->") else {
-        return Err(format!("unit = {text:?}: expected a source and a target unit, as in \"F -> C\""));
+        return Err(format!(
+            "unit = {text:?}: expected a source and a target unit, as in \"F -> C\""
+        ));
     };
     let (from, to) = (find(from.trim())?, find(to.trim())?);
     if from.1 != to.1 {

@@ -69,7 +69,9 @@ impl Condition {
                 CellValue::Listed(value) => SqlBool::from_bool(accepted.get(value) == Some(&true)),
                 CellValue::Number(_) | CellValue::Other => SqlBool::No,
             },
-            Self::Missing(column) => SqlBool::from_bool(value_at(row, *column) == CellValue::Missing),
+            Self::Missing(column) => {
+                SqlBool::from_bool(value_at(row, *column) == CellValue::Missing)
+            }
         }
     }
 }

@@ -197,9 +197,9 @@ impl ReportDisplay<'_> {
             let amount = format_thousands(column.invalid_dates);
             writeln!(
                 f,
-                "    {amount} cell(s) derived from a date that cannot be read: set the file's date format in the mapping, as \
-                 in date = \"DD.MM.YYYY\", with MON for a month's name. For two-digit years, use YY with first_year \
-                 = 1930, the start of their 100-year range"
+                "    {amount} cell(s) derived from a date that cannot be read: set the file's date format in the \
+                 mapping, as in date = \"DD.MM.YYYY\", with MON for a month's name. For two-digit years, use YY with \
+                 first_year = 1930, the start of their 100-year range"
             )?;
         }
         let (non_numeric, _) = column.without_dates();

@@ -165,8 +165,8 @@ impl ReadOptions {
 }
 
 /// The error message for a folder that is opened as a single table.
-const FOLDER_ADVICE: &str = "the path is a folder without Parquet files: use --format texts or --format pictures to read each file as a record; any \
- other table must be a single file";
+const FOLDER_ADVICE: &str = "the path is a folder without Parquet files: use --format texts or --format pictures to \
+    read each file as a record; any other table must be a single file";
 
 /// Opens a file or folder. A folder of Parquet files is one table.
 ///

@@ -59,7 +59,9 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
         )),
         (Format::Fixed, _) => match options.part.layout.clone() {
             Some(layout) => Ok(Box::new(FixedWidthTable::new(bytes, layout, options))),
-            None => refusal("fixed-width text needs a layout: specify the layout file with --layout"),
+            None => {
+                refusal("fixed-width text needs a layout: specify the layout file with --layout")
+            }
         },
         _ => {
             let dialect = CsvDialect {
@@ -99,7 +101,8 @@ pub(super) fn misnamed_parquet(path: &Path, error: DataError) -> DataError {
             "the file is an Excel workbook: its name should end in .xlsx".to_owned()
         }
         Ok(Container::Gzip | Container::Zip) => {
-            "the file is an archive, and Parquet files cannot be read inside an archive: unpack it".to_owned()
+            "the file is an archive, and Parquet files cannot be read inside an archive: unpack it"
+                .to_owned()
         }
         _ => {
             let start =

@@ -42,7 +42,8 @@ pub enum BudgetError {
     IncompatibleTerms(String),
     /// The new limit is not lower, or leaves nothing to spend.
     #[error(
-        "the epsilon limit is {limit}: a new limit must be lower, and above {min_epsilon:.3}, the epsilon of the smallest release"
+        "the epsilon limit is {limit}: a new limit must be lower, and above {min_epsilon:.3}, the epsilon of the \
+         smallest release"
     )]
     NotTighter {
         /// The current epsilon limit.
@@ -86,7 +87,10 @@ pub enum BudgetError {
         attempt: u16,
     },
     /// An attempt cannot be marked as sent, because it is not charged or is already marked.
-    #[error("job {job}: round {round}, attempt {attempt}: the budget ledger has no matching attempt that is charged but not yet sent")]
+    #[error(
+        "job {job}: round {round}, attempt {attempt}: the budget ledger has no matching attempt that is charged \
+        but not yet sent"
+    )]
     NotCharged {
         /// The job's hash, hex.
         job: String,

@@ -123,7 +123,8 @@ impl ApprovalSubject<'_> {
             &others
         };
         format!(
-            "approved by {names}, but the policy requires {required} approvers: awaiting approval by {others}{SHOW_HINT}{short_hash}`"
+            "approved by {names}, but the policy requires {required} approvers: awaiting approval by \
+             {others}{SHOW_HINT}{short_hash}`"
         )
     }
 

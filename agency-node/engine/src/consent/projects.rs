@@ -52,7 +52,9 @@ pub(super) fn check_job(
     };
     let context = MembershipContext { agency, dataset, now, dataset_version };
     let Some((charter, status)) = membership(policy, consent, project, &context) else {
-        return reject(format!("is unknown to this node for the dataset {dataset}, or ended long ago"));
+        return reject(format!(
+            "is unknown to this node for the dataset {dataset}, or ended long ago"
+        ));
     };
     let waiting_verdict = match status {
         StudyStatus::Approved { .. } => None,

@@ -44,7 +44,8 @@ impl fmt::Display for ReviewReason {
             }
             Self::ExactAnalysis => "the analysis has no noise, which can reveal individual records",
             Self::AgencyEffects => "the result includes an estimate for this agency, labelled with the agency's name",
-            Self::TableBounds => "the job's feature bounds and category values were read from a table, and epsilon does not cover them",
+            Self::TableBounds => "the job's feature bounds and category values were read from a table, and epsilon \
+                does not cover them",
             Self::AgencyNames => "the model's documents would name this agency",
             Self::FreeText => {
                 "the model's documents have unreviewed text that speaks for this agency or mentions agencies"

@@ -156,7 +156,10 @@ impl SignedApproval {
         let approval: Approval =
             serde_json::from_str(&self.statement).map_err(|e| malformed(&e))?;
         if approval.version != VERSION {
-            return Err(malformed(&format!("unsupported format version {}, expected {VERSION}", approval.version)));
+            return Err(malformed(&format!(
+                "unsupported format version {}, expected {VERSION}",
+                approval.version
+            )));
         }
         if canonical_json(&approval).map_err(|e| malformed(&e))? != self.statement {
             return Err(malformed(&"the text is not in canonical form"));

@@ -666,10 +666,12 @@ impl Engine {
             Some(job) => {
                 if let Some(conflict) = job.completion_conflict(end) {
                     out.push(Output::Note(conflict.clone()));
-                    outcome =
-                        format!("stopped, although the aggregator reports the job as completed: {conflict}");
+                    outcome = format!(
+                        "stopped, although the aggregator reports the job as completed: {conflict}"
+                    );
                 } else if job.missed_final_rounds(end) {
-                    outcome += "; this node did not see the last rounds and cannot verify this outcome";
+                    outcome +=
+                        "; this node did not see the last rounds and cannot verify this outcome";
                 }
                 job.manifest().spec.name.clone()
             }

@@ -28,7 +28,8 @@ impl Engine {
         }
         // The aggregator gets the same reply as for an unknown dataset.
         let public = Refusal::new(RefusalCode::UnknownDataset, format!("dataset {dataset}"));
-        let local = format!("the dataset {dataset} is withdrawn, and can no longer be used by any job");
+        let local =
+            format!("the dataset {dataset} is withdrawn, and can no longer be used by any job");
         Err(Deferral { local, ..public.into() })
     }
 

@@ -329,8 +329,9 @@ impl Policy {
         }
         let (version, minimum) = (job.manifest().version, self.min_manifest_version);
         if version < minimum {
-            let text =
-                format!("the job has manifest version {version}; the policy requires at least {minimum}");
+            let text = format!(
+                "the job has manifest version {version}; the policy requires at least {minimum}"
+            );
             return refuse(RefusalCode::PolicyMode, text);
         }
         self.check_model(job)?;
@@ -445,8 +446,10 @@ impl Policy {
             return refuse(text);
         }
         if plan.rounds > self.max_rounds {
-            let text =
-                format!("the job has {} rounds; the policy allows at most {}", plan.rounds, self.max_rounds);
+            let text = format!(
+                "the job has {} rounds; the policy allows at most {}",
+                plan.rounds, self.max_rounds
+            );
             return refuse(text);
         }
         let epochs = spec.training.local.map_or(0, |local| local.epochs);
@@ -459,7 +462,10 @@ impl Policy {
         }
         let sums = plan.main().vector_len;
         if spec.query.is_some() && sums > self.max_cells {
-            return refuse(format!("the query has {sums} sums; the policy allows at most {}", self.max_cells));
+            return refuse(format!(
+                "the query has {sums} sums; the policy allows at most {}",
+                self.max_cells
+            ));
         }
         let memory = resources::peak_memory_mib(job, self);
         if memory > self.max_memory_mib {

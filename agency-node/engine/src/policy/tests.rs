@@ -277,9 +277,13 @@ fn custom_networks_are_checked_against_the_allow_list() {
     };
     let refusal_text = |policy: &Policy, job: &Job| policy.check(job).err().map(|r| r.text);
     let without_graph_family = Policy { model_families: vec!["mlp".into()], ..policy(None) };
-    assert_eq!(refusal_text(&without_graph_family, &private).unwrap(), "model family graph is not in model_families");
+    assert_eq!(
+        refusal_text(&without_graph_family, &private).unwrap(),
+        "model family graph is not in model_families"
+    );
     assert_eq!(refusal_text(&policy(None), &private), None);
-    let unlisted = format!("graph {hash} must be listed in the policy's `graphs` to train without noise");
+    let unlisted =
+        format!("graph {hash} must be listed in the policy's `graphs` to train without noise");
     assert_eq!(refusal_text(&policy(None), &noiseless), Some(unlisted));
     let listing_another_network = policy(Some(vec!["0".repeat(64)]));
     for job in [&private, &noiseless] {
@@ -297,7 +301,11 @@ fn custom_networks_are_checked_against_the_allow_list() {
         panic!("expected the graph family")
     };
     network.tensors[1].initial = tributary_job::family::graph::GraphInitial::Fill(1.0);
-    assert!(refusal_text(&listed, &job(equal_weights)).unwrap().ends_with(" is not listed in the policy's `graphs`"));
+    assert!(
+        refusal_text(&listed, &job(equal_weights))
+            .unwrap()
+            .ends_with(" is not listed in the policy's `graphs`")
+    );
     let zeros = || "0".repeat(64);
     let start = tributary_job::Start { job: zeros(), state_hash: zeros() };
     let warm_started = |job: &Job| {
@@ -357,7 +365,10 @@ fn transformers_job_needs_allowed_family_model_type_and_memory() {
         policy.check(&job).err().map(|refusal| refusal.text).unwrap_or_default()
     };
     let (gpu, full) = (Device::Cuda, Precision::Full);
-    assert_eq!(refusal_text("pretrained", "llama", gpu, full), "model family transformers is not in model_families");
+    assert_eq!(
+        refusal_text("pretrained", "llama", gpu, full),
+        "model family transformers is not in model_families"
+    );
     assert_eq!(
         refusal_text("transformers", "t5", gpu, full),
         "model type llama is not in transformers_model_types"

@@ -50,7 +50,9 @@ pub enum KeyFileError {
     #[error(transparent)]
     File(FileError),
     /// Other users can read the file.
-    #[error("{0}: `agency-node steward remove` revokes this key, and `steward add` creates a new key")]
+    #[error(
+        "{0}: `agency-node steward remove` revokes this key, and `steward add` creates a new key"
+    )]
     Exposed(FileError),
     /// Not a key file.
     #[error("{path} is not a steward's key file: {problem}")]
@@ -76,8 +78,8 @@ pub enum KeyFileError {
     },
     /// The passphrase is too short.
     #[error(
-        "the passphrase has {found} bytes, but at least {MIN_PASSPHRASE_BYTES} are needed; --no-passphrase leaves the key file \
-         unencrypted, readable only by its owner"
+        "the passphrase has {found} bytes, but at least {MIN_PASSPHRASE_BYTES} are needed; --no-passphrase leaves the \
+         key file unencrypted, readable only by its owner"
     )]
     PassphraseTooShort {
         /// The passphrase's length in bytes.
@@ -150,7 +152,8 @@ impl Fields {
     fn parse(text: &str, path: &str) -> Result<Self, KeyFileError> {
         let malformed = |problem: &str| malformed(path, problem);
         // The parser's error message could quote a secret.
-        let fields: Self = toml::from_str(text).map_err(|_| malformed("the file cannot be parsed"))?;
+        let fields: Self =
+            toml::from_str(text).map_err(|_| malformed("the file cannot be parsed"))?;
         if fields.tributary_steward_key != VERSION {
             return Err(malformed("the file format version is not supported"));
         }
@@ -224,9 +227,9 @@ impl StewardKey {
         let malformed = |problem: &str| malformed(path, problem);
         let fields = Fields::parse(text, path)?;
         let pkcs8 = match (&fields.secret, &fields.sealed, passphrase) {
-            (Some(secret), None, _) => {
-                Zeroizing::new(hex::decode(secret).map_err(|_| malformed("a field is not valid hexadecimal"))?)
-            }
+            (Some(secret), None, _) => Zeroizing::new(
+                hex::decode(secret).map_err(|_| malformed("a field is not valid hexadecimal"))?,
+            ),
             (None, Some(_), None) => return Err(KeyFileError::Sealed { path: path.to_owned() }),
             (None, Some(sealed), Some(passphrase)) => {
                 decrypt(&fields, sealed, passphrase, &malformed, path)?
@@ -253,7 +256,8 @@ fn decrypt(
     if !ITERATION_RANGE.contains(&sealed.iterations) {
         return Err(malformed("invalid number of iterations"));
     }
-    let bytes = |text: &str| hex::decode(text).map_err(|_| malformed("a field is not valid hexadecimal"));
+    let bytes =
+        |text: &str| hex::decode(text).map_err(|_| malformed("a field is not valid hexadecimal"));
     let nonce: [u8; 12] =
         bytes(&sealed.nonce)?.try_into().map_err(|_| malformed("invalid nonce length"))?;
     let key = derive_key(passphrase, &bytes(&sealed.salt)?, sealed.iterations)?;
@@ -319,7 +323,10 @@ mod tests {
             read(&excessive_iterations, Some("x")),
             Err(KeyFileError::Malformed { .. })
         ));
-        assert!(matches!(key.to_text(Some("short"), 1000), Err(KeyFileError::PassphraseTooShort { found: 5 })));
+        assert!(matches!(
+            key.to_text(Some("short"), 1000),
+            Err(KeyFileError::PassphraseTooShort { found: 5 })
+        ));
     }
 
     #[test]

@@ -92,8 +92,8 @@ impl Backup {
                     );
                 }
                 println_hint!(
-                    "privacy budget that is spent later is not in this backup: also keep the output of `agency-node budget export` off \
-                     this machine"
+                    "privacy budget that is spent later is not in this backup: also keep the output of `agency-node \
+                     budget export` off this machine"
                 );
                 Ok(())
             }
@@ -155,9 +155,9 @@ async fn restore(
     let has_head = LedgerHeadFile::in_dir(path).read()?.is_some();
     ensure!(
         has_head || later_charges.book.is_some() || later_charges.write_off,
-        "a backup does not record the privacy budget spent after it was made, and book.head, which would show that spending, is not in \
-         {}. Name the newest export of the budget ledger with --book; if there is none from after the last job, \
-         --write-off counts every budget as spent. Nothing was changed",
+        "a backup does not record the privacy budget spent after it was made, and book.head, which would show that \
+         spending, is not in {}. Name the newest export of the budget ledger with --book; if there is none from after \
+         the last job, --write-off counts every budget as spent. Nothing was changed",
         path.display()
     );
     let is_new_dir = !path.exists();

@@ -96,9 +96,9 @@ impl DeskServer {
         key: Option<PathBuf>,
         port: u16,
     ) -> anyhow::Result<(Self, Zeroizing<String>)> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
-            .await
-            .with_context(|| format!("cannot listen on --port {port}: is another program using it?"))?;
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.with_context(|| {
+            format!("cannot listen on --port {port}: is another program using it?")
+        })?;
         let address = listener.local_addr()?;
         let host = address.to_string();
         let (link, secret) = Link::generate()?;
@@ -150,9 +150,10 @@ impl DeskServer {
 /// Builds the router for all pages.
 fn router(desk: Arc<Desk>) -> Router {
     let auth_routes = match desk.authentication {
-        Authentication::Link(_) => {
-            Router::new().route(ENTER_PATH, get(pages::link_sign_in::link_page).post(pages::link_sign_in::enter))
-        }
+        Authentication::Link(_) => Router::new().route(
+            ENTER_PATH,
+            get(pages::link_sign_in::link_page).post(pages::link_sign_in::enter),
+        ),
         Authentication::SignIn(_) => service::routes()
             .route(service::passkey::PAGE, get(service::passkey::page))
             .route(service::unlock::PAGE, get(service::unlock::page))

@@ -261,9 +261,10 @@ async fn form_and_command_produce_the_same_study_approval() {
         let fields: Vec<_> = terms.into_iter().chain([("passphrase", passphrase)]).collect();
         site.form(&address, &fields).await
     };
-    for (wrong, expected_text) in
-        [("", "Type the passphrase"), ("correct horse batterz", "passphrase of the key file is incorrect")]
-    {
+    for (wrong, expected_text) in [
+        ("", "Type the passphrase"),
+        ("correct horse batterz", "passphrase of the key file is incorrect"),
+    ] {
         let response = approve(wrong).await;
         assert!(status(&response) == 403 && response.contains(expected_text), "{response}");
         assert!(load_context(&dir).await.consent.decisions.is_empty(), "{wrong:?}");
@@ -349,7 +350,11 @@ async fn request_page_shows_given_and_missing_approvals() {
     let address = format!("/requests/{job}");
     let version = load_context(&dir).await.version("d").unwrap();
     for (steward, expected_reply, expected_page_text) in [
-        (&jane, "awaiting approval by joe", "1 of 2 required data stewards have approved: one more approval is needed"),
+        (
+            &jane,
+            "awaiting approval by joe",
+            "1 of 2 required data stewards have approved: one more approval is needed",
+        ),
         (&joe, "joe approved toy", "approved by joe at "),
     ] {
         let key = root.path().join(&steward.name);
@@ -511,7 +516,10 @@ async fn a_project_is_joined_for_every_version_and_left() {
     let (site, address) = (DeskClient::enter(&dir, Some(key)).await, format!("/requests/{hash}"));
     assert!(site.get("/requests").await.contains("project: cardio ("));
     let page = site.get(&address).await;
-    assert!(page.contains("Effects of joining the project") && !page.contains("name=\"version\""), "{page}");
+    assert!(
+        page.contains("Effects of joining the project") && !page.contains("name=\"version\""),
+        "{page}"
+    );
     check_accessibility(&page, &address);
     let state = async || {
         let context = load_context(&dir).await;

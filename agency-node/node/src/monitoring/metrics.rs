@@ -103,8 +103,10 @@ impl Metrics {
             chain: data_dir.join(CHAIN_FILE),
             last_observed: Mutex::default(),
             status_file: StatusFile::new(data_dir),
-            ready: set
-                .register("ready", "Whether the node has an aggregator session and a policy, as reported by /readyz"),
+            ready: set.register(
+                "ready",
+                "Whether the node has an aggregator session and a policy, as reported by /readyz",
+            ),
             connected: set.register("connected", "Whether the session with the aggregator is open"),
             sessions: set.register("sessions", "Sessions that were opened"),
             job: set.register("job", "A training job in progress; no sample if there is none"),
@@ -147,8 +149,7 @@ impl Metrics {
                 "How far this machine's clock is ahead of the aggregator's",
                 Gauge::default(),
             ),
-            resident: set
-                .register_bytes("process_resident_memory", "Memory used by this process"),
+            resident: set.register_bytes("process_resident_memory", "Memory used by this process"),
             follow: FollowMetrics::new(&mut set),
             set,
         }

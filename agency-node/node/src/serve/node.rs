@@ -179,7 +179,9 @@ async fn restore_engine(
     match trainers.probe_devices_at_start(&setup.policy) {
         Ok(devices) => tracing::info!("this node trains on {devices}"),
         Err(problem) if trainers.required_at_start() => bail!(problem),
-        Err(problem) => tracing::warn!("models that need a separate trainer cannot be trained here: {problem}"),
+        Err(problem) => {
+            tracing::warn!("models that need a separate trainer cannot be trained here: {problem}")
+        }
     }
     setup.policy.warnings().into_iter().for_each(|remark| tracing::warn!("{remark}"));
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;

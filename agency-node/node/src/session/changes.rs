@@ -12,7 +12,10 @@ use crate::stop::ShutdownSignal;
 /// # Errors
 /// Fails on storage errors, or if the stored ledger no longer starts with the entries that the engine had before the
 /// pause.
-pub async fn pause(resources: SessionResources<'_>, stop: &mut ShutdownSignal) -> anyhow::Result<bool> {
+pub async fn pause(
+    resources: SessionResources<'_>,
+    stop: &mut ShutdownSignal,
+) -> anyhow::Result<bool> {
     let SessionResources { engine, storage, operator, gate, directory: (dir, lock), .. } =
         resources;
     // Flush first, because the command appends after the last durable entry.

@@ -36,7 +36,7 @@ use crate::state::halt::{self, Halt, HeadHasher};
 use crate::state::ledger_handover;
 use crate::state::lock::DirLock;
 use crate::state::storage::{Storage, StorageError};
-use crate::stop::{Stop, ShutdownSignal, immediate_stop_requested, stop_requested};
+use crate::stop::{ShutdownSignal, Stop, immediate_stop_requested, stop_requested};
 
 /// Interval for checking the data stewards' decisions and the policy's permitted hours, and for flushing deferred
 /// writes.
@@ -282,7 +282,8 @@ async fn exchange_frames(
             ToNode::Refused(refused) => Some(refused.clone()),
             ToNode::KnownLedger(reported_ledger) => {
                 gate.write_all(storage).await?;
-                let (marks, own) = (HeadHasher::load(storage).await?, engine.ledger().head().length);
+                let (marks, own) =
+                    (HeadHasher::load(storage).await?, engine.ledger().head().length);
                 if let Some(why) = halt::check(storage, &marks, *reported_ledger, own).await? {
                     return Ok(SessionEnd::Halted(why));
                 }

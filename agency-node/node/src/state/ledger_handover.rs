@@ -176,7 +176,10 @@ pub async fn requested(dir: &Path) {
 ///
 /// # Errors
 /// Fails if the lock file cannot be accessed.
-pub async fn reacquire(dir: &Path, stop: &mut ShutdownSignal) -> Result<Option<DirLock>, LockError> {
+pub async fn reacquire(
+    dir: &Path,
+    stop: &mut ShutdownSignal,
+) -> Result<Option<DirLock>, LockError> {
     let mut unlocked_since = Instant::now();
     loop {
         tokio::select! {

@@ -113,12 +113,14 @@ mod tests {
         let renamed_norm_error =
             error_message(&|name| Some(name.replace("LayerNorm", "layer_norm")));
         assert!(
-            renamed_norm_error.ends_with("the most similar tensor name is embeddings.layer_norm.weight"),
+            renamed_norm_error
+                .ends_with("the most similar tensor name is embeddings.layer_norm.weight"),
             "{renamed_norm_error}"
         );
         let empty_file_error = error_message(&|_| None);
         assert!(
-            empty_file_error.contains("embeddings.word_embeddings.weight; the file contains no tensors"),
+            empty_file_error
+                .contains("embeddings.word_embeddings.weight; the file contains no tensors"),
             "{empty_file_error}"
         );
     }

@@ -117,7 +117,9 @@ impl Network for EncoderClassifier {
     /// ignored rows).
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let Some((labels, texts)) = inputs.split_last() else {
-            return Err(PerSampleError::Examples("found no inputs, expected tokens and labels".into()));
+            return Err(PerSampleError::Examples(
+                "found no inputs, expected tokens and labels".into(),
+            ));
         };
         label_loss(&self.logits(tape, texts)?, labels)
     }

@@ -84,7 +84,9 @@ fn find_weights_file(
 
 /// Checks that the base model's `config.json` matches the job, because tensor shapes do not reveal the number of heads.
 fn check_config(resolved: &Resolved, assets: &Assets) -> Result<(), String> {
-    let Some(config) = resolved.config() else { return Err("the job does not specify a config.json".into()) };
+    let Some(config) = resolved.config() else {
+        return Err("the job does not specify a config.json".into());
+    };
     let path =
         assets.find("base model's config.json", &config.sha256).map_err(|e| e.to_string())?;
     check_decoder_config(&path, &resolved.network)

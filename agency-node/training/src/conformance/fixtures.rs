@@ -243,9 +243,15 @@ impl Case {
     pub(super) fn predict(&mut self, records: &Records) -> Vec<f32> {
         let rows = records.batch().rows();
         if !self.predicts_row_values() {
-            return self.trainer.predict(&self.parameters, rows).expect("the trainer should accept valid input");
+            return self
+                .trainer
+                .predict(&self.parameters, rows)
+                .expect("the trainer should accept valid input");
         }
-        let losses = self.trainer.window_losses(&self.parameters, rows).expect("the trainer should accept valid input");
+        let losses = self
+            .trainer
+            .window_losses(&self.parameters, rows)
+            .expect("the trainer should accept valid input");
         losses.iter().map(|loss| (loss.nats / loss.tokens as f64) as f32).collect()
     }
 

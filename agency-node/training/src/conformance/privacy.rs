@@ -33,7 +33,10 @@ pub(super) fn no_contribution_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
                 );
             }
             let bound = records.len() as f64 * clip * (1.0 + float_error(records.len()));
-            assert!(norm(&case.clipped_sum(&records, clip)) <= bound, "the norm of a batch's sum exceeds the bound that clipping implies");
+            assert!(
+                norm(&case.clipped_sum(&records, clip)) <= bound,
+                "the norm of a batch's sum exceeds the bound that clipping implies"
+            );
         }
     }
 }
@@ -49,7 +52,10 @@ pub(super) fn one_record_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteCo
                 let rest = records.select((0..records.len()).filter(|i| *i != removed));
                 let change = distance(&full_sum, &case.clipped_sum(&rest, clip));
                 let bound = clip * (1.0 + NORM_SLACK) * (1.0 + float_error(records.len()));
-                assert!(change <= bound, "record {removed} moved the sum by {change}, but the clip norm is {clip}");
+                assert!(
+                    change <= bound,
+                    "record {removed} moved the sum by {change}, but the clip norm is {clip}"
+                );
             }
         }
     }

@@ -118,7 +118,10 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
                 let change = distance(&all, &case.clipped_units(&rest, &others, clip).sum);
                 let eta = unit_float_error(lengths.len(), records.len());
                 let bound = clip * (1.0 + NORM_SLACK) * (1.0 + eta);
-                assert!(change <= bound, "unit {removed} moved the sum by {change}, but the clip norm is {clip}");
+                assert!(
+                    change <= bound,
+                    "unit {removed} moved the sum by {change}, but the clip norm is {clip}"
+                );
             }
         }
     }
@@ -209,7 +212,10 @@ pub(super) fn one_record_units_match_plain_records(config: &SuiteConfig<'_>) {
         assert!(error <= tolerance, "units of one record are off by {error}");
         let batch = crate::Batch::with_units(records.batch().rows(), &records.labels, &units);
         let unclipped = case.trainer.gradient_sum(&case.parameters, &batch.expect("units"));
-        assert!(unclipped.expect("the trainer should accept valid input") == case.unclipped_sum(&records));
+        assert!(
+            unclipped.expect("the trainer should accept valid input")
+                == case.unclipped_sum(&records)
+        );
     }
 }
 

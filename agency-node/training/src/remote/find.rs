@@ -43,9 +43,9 @@ pub(super) fn program(configured: Option<&Path>) -> Result<PathBuf, String> {
     let executable = current_executable()?;
     find_sibling(&executable, PROGRAM).ok_or_else(|| {
         format!(
-            "this model needs {PROGRAM}, which was not found in the same directory as {}. In a clone, `cargo xtask setup --libtorch-only` \
-             downloads libtorch, and then `pip install .` or `cargo build --release -p tributary-torch` builds the \
-             program",
+            "this model needs {PROGRAM}, which was not found in the same directory as {}. In a clone, `cargo xtask \
+             setup --libtorch-only` downloads libtorch, and then `pip install .` or `cargo build --release -p \
+             tributary-torch` builds the program",
             executable.display()
         )
     })
@@ -64,9 +64,9 @@ pub fn transformers_program(configured: Option<&Path>) -> Result<PathBuf, String
     let executable = current_executable()?;
     find_sibling(&executable, TRANSFORMERS_PROGRAM).ok_or_else(|| {
         format!(
-            "this model needs {TRANSFORMERS_PROGRAM}, which was not found in the same directory as {}. Install it with `pip install \
-             \"tributary-federated[transformers]\"`, and set {TRANSFORMERS_VARIABLE} to its path if it is installed \
-             in another environment",
+            "this model needs {TRANSFORMERS_PROGRAM}, which was not found in the same directory as {}. Install it \
+             with `pip install \"tributary-federated[transformers]\"`, and set {TRANSFORMERS_VARIABLE} to its path if \
+             it is installed in another environment",
             executable.display()
         )
     })

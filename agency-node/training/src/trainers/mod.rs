@@ -146,7 +146,8 @@ pub fn make_trainer(
         TrainedBy::Libtorch if kind == TrainerKind::Reference => {
             let family = model.family().name();
             Err(format!(
-                "the reference trainer does not support the model family {family:?}, which needs {PROGRAM}: set `trainer = \"auto\"` or use `--trainer auto`"
+                "the reference trainer does not support the model family {family:?}, which needs {PROGRAM}: set \
+                 `trainer = \"auto\"` or use `--trainer auto`"
             ))
         }
         TrainedBy::Images(_) | TrainedBy::Texts(_) | TrainedBy::Libtorch => {

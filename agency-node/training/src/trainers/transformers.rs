@@ -12,7 +12,8 @@ use tributary_job::spec::{DataSpec, ModelSpec};
 use super::footprint::Footprint;
 use crate::compute::{Compute, has_cuda};
 use crate::remote::{
-    AdapterRequest, Library, Network, ProcessPool, Program, RemoteTrainer, SplitTrainer, TrainerStatus,
+    AdapterRequest, Library, Network, ProcessPool, Program, RemoteTrainer, SplitTrainer,
+    TrainerStatus,
 };
 use crate::trainer::MAX_CACHE_BYTES;
 

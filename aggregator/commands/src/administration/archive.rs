@@ -65,7 +65,8 @@ impl Archive {
             if !successors.is_empty() {
                 let successors = successors.join(", ");
                 eprintln!(
-                    "cannot archive job {id}: its model is the starting point of {successors}, which must be archived first"
+                    "cannot archive job {id}: its model is the starting point of {successors}, which must be archived \
+                     first"
                 );
                 failed += usize::from(self.older_than.is_none());
                 continue;

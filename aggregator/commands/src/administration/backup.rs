@@ -118,7 +118,8 @@ fn verify(file: &Path) -> anyhow::Result<()> {
     if let Some((newest, bases)) = chain.split_last() {
         for base in bases.iter().filter(|base| !base.is_in_same_folder(newest)) {
             eprintln!(
-                "warning: the base backup {} is outside the folder of {}. That folder alone cannot be restored: copy the base backup into it",
+                "warning: the base backup {} is outside the folder of {}. That folder alone cannot be restored: copy \
+                 the base backup into it",
                 base.path.display(),
                 file.display()
             );

@@ -114,7 +114,10 @@ impl Ca {
                 let next = authorities::rotate(&dir, &name, SystemTime::now())?;
                 let event = AuditEvent::AuthorityRotated { authority: next.to_string() };
                 Actor::local(&dir)?.log_event(&dir.store().await?, event).await?;
-                println!("authority {next} issues certificates from now on; both the old and the new authority are trusted");
+                println!(
+                    "authority {next} issues certificates from now on; both the old and the new authority are \
+                    trusted"
+                );
                 println!(
                     "keep a copy of ca-next-key.pem with your secrets: from now on you need that file to restore a \
                      backup without keys"

@@ -161,7 +161,9 @@ fn check_file_permissions(dir: &DataDir) -> anyhow::Result<Vec<String>> {
     {
         let path_text = path.display();
         if mode & 0o002 != 0 {
-            warnings.push(format!("{path_text} is world-writable: remove that permission with `chmod o-w`"));
+            warnings.push(format!(
+                "{path_text} is world-writable: remove that permission with `chmod o-w`"
+            ));
         }
         if user != owner {
             warnings.push(format!(

@@ -196,7 +196,11 @@ impl Overview {
         let table = Table::new_text("Processes", ["process", "since", "version", "jobs"]);
         let all: Vec<Process> = self.processes.iter().map(|(process, _)| process.clone()).collect();
         section
-            .paragraph(format!("{} {} using the database", all.len(), if all.len() == 1 { "process" } else { "processes" }))
+            .paragraph(format!(
+                "{} {} using the database",
+                all.len(),
+                if all.len() == 1 { "process" } else { "processes" }
+            ))
             .table(table.rows(self.processes.iter().map(row)))
             .warn(cluster_warnings(&all))
     }
@@ -255,7 +259,10 @@ impl Overview {
                     .map(|_| format!("state stored in {}", self.store_locations.0)),
             )
             .paragraphs(
-                self.store_locations.1.as_ref().map(|place| format!("models and sums stored in {place}")),
+                self.store_locations
+                    .1
+                    .as_ref()
+                    .map(|place| format!("models and sums stored in {place}")),
             )
             .paragraph(format!("signing key {key}"))
             .paragraphs(release_key.map(|key| format!("release key {key}")));
@@ -274,10 +281,9 @@ impl Overview {
                 )
             }))
             .warn(store::describe_lost_objects(&self.lost_objects).take(MAX_FINISHED_JOBS))
-            .paragraphs(
-                (omitted_count > 0)
-                    .then(|| format!("earlier jobs not shown: {omitted_count}; see `aggregator job list`")),
-            );
+            .paragraphs((omitted_count > 0).then(|| {
+                format!("earlier jobs not shown: {omitted_count}; see `aggregator job list`")
+            }));
         let finished = self.jobs.iter().filter(is_finished);
         let shown = finished.chain(self.jobs.iter().filter(|job| !is_finished(job)));
         [self.with_processes(service), self.agencies_section(), jobs]
@@ -289,7 +295,10 @@ impl Overview {
     /// Builds the section on enrolled and connected agencies.
     fn agencies_section(&self) -> Section {
         let enrolled = || self.agencies.iter().filter(|a| a.revoked_at.is_none());
-        let format_agencies = |count: usize| format!("{count} {}", if count == 1 { "agency" } else { "agencies" }); let section = Section::new("Agencies").paragraph(format!("{} enrolled", format_agencies(enrolled().count())));
+        let format_agencies =
+            |count: usize| format!("{count} {}", if count == 1 { "agency" } else { "agencies" });
+        let section = Section::new("Agencies")
+            .paragraph(format!("{} enrolled", format_agencies(enrolled().count())));
         if !self.is_service_running() {
             return section;
         }

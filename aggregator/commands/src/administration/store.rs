@@ -220,7 +220,9 @@ async fn reopen(dir: &DataDir) -> anyhow::Result<()> {
     let actor = Actor::local(dir)?;
     match dir.reopen_state().await? {
         Some(copy) => {
-            println!("the original state is active again, with its contents from the time of the copy");
+            println!(
+                "the original state is active again, with its contents from the time of the copy"
+            );
             println!(
                 "next: delete the copy, {copy}, and repeat any revocations that were made in the copy"
             );

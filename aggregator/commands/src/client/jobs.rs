@@ -6,7 +6,7 @@ use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::jobs::{older_software, omitted_settings};
 use tributary_job::JobSpec;
 use tributary_wire::control::{
-    ArrangeJob, JobAction, CatalogueSearch, JobName, SubmissionReply, SubmitJob,
+    ArrangeJob, CatalogueSearch, JobAction, JobName, SubmissionReply, SubmitJob,
 };
 use tributary_wire::{Text, v1};
 

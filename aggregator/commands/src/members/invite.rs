@@ -99,8 +99,9 @@ impl Invite {
         }
         if written_count > 0 {
             println_hint!(
-                "Each new invitation to {aggregator} can be used once, and expires in {} hours. Deliver the files securely. An agency \
-                 runs `agency-node setup` with its file, and a user runs `aggregator connect --invitation`.",
+                "Each new invitation to {aggregator} can be used once, and expires in {} hours. Deliver the files \
+                 securely. An agency runs `agency-node setup` with its file, and a user runs `aggregator connect \
+                 --invitation`.",
                 self.valid_hours
             );
         }

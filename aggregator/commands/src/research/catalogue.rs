@@ -101,7 +101,8 @@ impl Catalogue {
             }
             Self::Show { dataset, format } => {
                 let search = CatalogueSearch::parse_dataset(&dataset);
-                let search = search.context("specify the dataset as AGENCY/DATASET, as in nih/flights")?;
+                let search =
+                    search.context("specify the dataset as AGENCY/DATASET, as in nih/flights")?;
                 let mut client = target.open().await?;
                 let (entries, aggregator_address) =
                     (client.find_datasets(search).await?, client.aggregator.clone());
@@ -137,7 +138,10 @@ impl Catalogue {
                     entries.iter().filter(|entry| entry.card.is_none()).map(Entry::name).collect();
                 println!("{}: {} datasets", out.display(), entries.len() - without_card.len());
                 if !without_card.is_empty() {
-                    println!("datasets omitted because they have no dataset card: {}", without_card.join(", "));
+                    println!(
+                        "datasets omitted because they have no dataset card: {}",
+                        without_card.join(", ")
+                    );
                 }
                 Ok(())
             }

@@ -93,13 +93,14 @@ impl JobFairness {
         let is_finished = matches!(status.state, JobState::Done | JobState::Failed);
         ensure!(
             is_finished,
-            "job {job} is {}: fairness results are available once the model is trained, if the job file has a [fairness] section",
+            "job {job} is {}: fairness results are available once the model is trained, if the job file has a \
+             [fairness] section",
             status.state
         );
         let mut json = status.fairness.with_context(|| {
             format!(
-                "job {job} has no fairness results: the job file has no [fairness] section, or only the requester of its study \
-                 may see them"
+                "job {job} has no fairness results: the job file has no [fairness] section, or only the requester of \
+                 its study may see them"
             )
         })?;
         sanitize_json(&mut json);
@@ -113,7 +114,9 @@ impl JobFairness {
 /// Writes a new file. Fails if it exists, so that a user's job file is never overwritten.
 fn write_new(path: &Path, text: &str) -> anyhow::Result<()> {
     let file = File::create_new(path);
-    let mut file = file.with_context(|| format!("cannot create {} (the file must not exist yet)", path.display()))?;
+    let mut file = file.with_context(|| {
+        format!("cannot create {} (the file must not exist yet)", path.display())
+    })?;
     file.write_all(text.as_bytes()).with_context(|| format!("writing {}", path.display()))
 }
 

@@ -96,7 +96,9 @@ fn read_job_hash(file: &Path) -> anyhow::Result<[u8; 32]> {
     let description = read_description(file)
         .map_err(|error| anyhow!("{path_text} is not an exported model file ({error})"))?;
     let job = description.job.with_context(|| {
-        format!("{path_text} has no job hash in its metadata: it is a baseline, not an exported model")
+        format!(
+            "{path_text} has no job hash in its metadata: it is a baseline, not an exported model"
+        )
     })?;
     let mut hash = [0; 32];
     hex::decode_to_slice(&job, &mut hash)

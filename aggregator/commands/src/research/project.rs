@@ -84,7 +84,9 @@ impl ProjectCommand {
                     StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
                 let project = Project::from_toml(&text, &requester).map_err(|problem| {
                     let file = file.display();
-                    anyhow!("{file}: {problem}\n`aggregator project create --new` prints a template")
+                    anyhow!(
+                        "{file}: {problem}\n`aggregator project create --new` prints a template"
+                    )
                 })?;
                 change(target, ProjectChange::Create(text)).await?;
                 let name = project.name;

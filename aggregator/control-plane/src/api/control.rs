@@ -296,8 +296,8 @@ impl Control for ControlService {
             && !job.spec().map_err(OperationError::from)?.is_query()
         {
             let problem = format!(
-                "job {} trains a model: its evidence is available only to an operator or an auditor, so that a job's author is not \
-                 its verifier. Researchers get the evidence of queries",
+                "job {} trains a model: its evidence is available only to an operator or an auditor, so that a job's \
+                 author is not its verifier. Researchers get the evidence of queries",
                 job.id
             );
             return Err(Status::permission_denied(problem));

@@ -76,7 +76,8 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     ];
     allowed.extend(limits.exact_analyses.then(|| "analyses without noise".to_owned()));
     allowed.extend(limits.agency_effects.then(|| "agency effects".to_owned()));
-    allowed.extend(limits.project_required.then(|| "only jobs that belong to a project".to_owned()));
+    allowed
+        .extend(limits.project_required.then(|| "only jobs that belong to a project".to_owned()));
     lines.push(("allows", allowed.join("; ")));
     let Limits { max_parameters, max_local_epochs, max_cells, .. } = limits;
     let sizes = format!(
@@ -94,7 +95,9 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
         let epsilon_per_year = limits.max_epsilon_per_year;
         lines.push((
             "budget",
-            format!("epsilon {epsilon} at delta {delta:e}, at most epsilon {epsilon_per_year} per year"),
+            format!(
+                "epsilon {epsilon} at delta {delta:e}, at most epsilon {epsilon_per_year} per year"
+            ),
         ));
     }
     lines.extend(

@@ -232,7 +232,9 @@ impl Config {
             timeouts.rejoin_seconds,
         ];
         if timeout_values.contains(&0) {
-            return Err("timeouts: every timeout except drain_seconds must be at least 1 second".into());
+            return Err(
+                "timeouts: every timeout except drain_seconds must be at least 1 second".into()
+            );
         }
         Ok(config)
     }

@@ -142,8 +142,9 @@ impl StoreConfig {
         };
         anyhow::ensure!(
             self.objects_token_file.is_some(),
-            "the bucket is not on Amazon S3, and the token in AWS_WEB_IDENTITY_TOKEN_FILE may be meant for another service: \
-             set `objects_sts_endpoint` to the service that should receive the token, or use other credentials"
+            "the bucket is not on Amazon S3, and the token in AWS_WEB_IDENTITY_TOKEN_FILE may be meant for another \
+             service: set `objects_sts_endpoint` to the service that should receive the token, or use other \
+             credentials"
         );
         Ok(custom_endpoint.to_owned())
     }

@@ -91,7 +91,10 @@ mod tests {
             (&format!("{loopback}certificate = \"c\""), "portal.key"),
             (&format!("{loopback}address = \"http://portal.example.gov\""), "eavesdropper"),
             (&format!("{loopback}address = \"http://localhost.example.gov\""), "eavesdropper"),
-            (&format!("{loopback}address = \"https://portal.example.gov/\""), "only the scheme and host"),
+            (
+                &format!("{loopback}address = \"https://portal.example.gov/\""),
+                "only the scheme and host",
+            ),
             (&format!("{loopback}address = \"portal.example.gov\""), "only the scheme and host"),
             (&format!("{loopback}address = \"javascript:alert(1)\""), "only the scheme and host"),
         ] {

@@ -223,7 +223,11 @@ mod tests {
             ("client", "required_claims = { hd = [] }\nclient", "hd: needs at least one"),
             ("client", "client_key_id = \"1\"\nclient", "needs client_key_file"),
             ("client", "client_key_file = \"k\"\nclient_secret_file = \"s\"\nclient", "either"),
-            ("client", "people = { ada = \"admin\" }\nclient", "people: ada: a role must be one of"),
+            (
+                "client",
+                "people = { ada = \"admin\" }\nclient",
+                "people: ada: a role must be one of",
+            ),
         ] {
             let error = Config::parse(&VALID_CONFIG.replace(from, to)).unwrap_err();
             assert!(error.contains(expected), "{to}: {error}");

@@ -232,8 +232,8 @@ impl DataDir {
         let path = self.database();
         ensure!(
             path.exists(),
-            "{} is missing: this database holds the agencies, jobs and logs. Put the file back, or restore the newest backup with \
-             `aggregator backup restore`",
+            "{} is missing: this database holds the agencies, jobs and logs. Put the file back, or restore the newest \
+             backup with `aggregator backup restore`",
             path.display()
         );
         Ok(path)

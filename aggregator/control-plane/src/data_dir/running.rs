@@ -93,8 +93,8 @@ pub fn cluster_warnings(processes: &[Process]) -> Vec<String> {
         let oldest_name = &oldest.name;
         if *authority != oldest.authority {
             warnings.push(format!(
-                "{name} and {oldest_name} trust different certificate authorities: copy the files ca*.pem from the process that \
-                 changed them last"
+                "{name} and {oldest_name} trust different certificate authorities: copy the files ca*.pem from the \
+                 process that changed them last"
             ));
         }
         if *release_key != oldest.release_key {

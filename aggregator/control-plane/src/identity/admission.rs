@@ -95,8 +95,8 @@ pub async fn name_reuse_warnings(
             match existing_user {
                 None => Vec::new(),
                 Some(Person { revoked_at: Some(at), .. }) => vec![format!(
-                    "another user had the name {name} until {}. This token creates a new user, who does not own the earlier \
-                     studies and jobs",
+                    "another user had the name {name} until {}. This token creates a new user, who does not own the \
+                     earlier studies and jobs",
                     format_utc_date(at)
                 )],
                 Some(Person { enrolled_at, .. }) => vec![

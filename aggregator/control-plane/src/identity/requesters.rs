@@ -62,8 +62,8 @@ pub async fn describe(
         persons.iter().any(|entry| entry.member == member && entry.revoked_at.is_none());
     if !has_access && member != LOCAL {
         return Err(OperationError::Unknown(format!(
-            "{member} has no access to this aggregator. Describe a person after they have connected or signed in (`aggregator role \
-             list`), or describe `{LOCAL}`, the user name for requests from this machine"
+            "{member} has no access to this aggregator. Describe a person after they have connected or signed in \
+             (`aggregator role list`), or describe `{LOCAL}`, the user name for requests from this machine"
         )));
     }
     let previous_details =

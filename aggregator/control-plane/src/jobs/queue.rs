@@ -147,8 +147,7 @@ pub async fn initial_status(view: &View, id: &str) -> Result<Vec<String>, Operat
                 let mut notes = vec![format!("note: the job is waiting: {reason}")];
                 let jobs_ahead = status(view, id).await?.before;
                 if !jobs_ahead.is_empty() {
-                    notes
-                        .push(format!("note: jobs ahead in the queue: {}", jobs_ahead.join(", ")));
+                    notes.push(format!("note: jobs ahead in the queue: {}", jobs_ahead.join(", ")));
                 }
                 return Ok(notes);
             }

@@ -64,7 +64,8 @@ async fn create(
         let existing = existing.as_ref().map(ProjectDefinition::from_stored).transpose()?;
         definition = existing.filter(|existing| existing.project == definition.project).ok_or_else(|| {
             OperationError::Refused(format!(
-                "name: an open or closed project is already named {name}, and agencies track spending by project name: choose another name"
+                "name: an open or closed project is already named {name}, and agencies track spending by project \
+                 name: choose another name"
             ))
         })?;
         notes.push(
@@ -183,7 +184,8 @@ async fn unknown_members_note(
         members.iter().filter(|m| !is_known(m)).map(String::as_str).collect();
     Ok((!unknown_members.is_empty()).then(|| {
         format!(
-            "note: these members are not users yet: {}; membership starts when the user is granted access to the aggregator",
+            "note: these members are not users yet: {}; membership starts when the user is granted access to the \
+             aggregator",
             unknown_members.join(", ")
         )
     }))

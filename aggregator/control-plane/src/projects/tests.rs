@@ -193,7 +193,11 @@ async fn the_one_project_that_fits_is_chosen() {
     assert!(chosen(ADA, None, "flights", "va").await.contains("va is not in your project narrow"));
     create(&store, "cardio", "").await.unwrap();
     assert_eq!(chosen(ADA, None, "flights", "va").await, "cardio");
-    assert!(chosen(ADA, None, "flights", "nih").await.contains("set the project to one of cardio, narrow"));
+    assert!(
+        chosen(ADA, None, "flights", "nih")
+            .await
+            .contains("set the project to one of cardio, narrow")
+    );
     assert_eq!(chosen(ADA, Some("narrow"), "flights", "nih").await, "narrow");
     assert_eq!(chosen(ADA, Some("none"), "flights", "va").await, "-");
     assert_eq!(chosen(ADA, None, "other", "va").await, "-");

@@ -196,8 +196,9 @@ impl PreparedQuery {
         cards.retain(|(entry, card)| {
             let exceeded = accepted_bounds.exceeded_by(card);
             left_out.extend(exceeded.map(|name| {
-                let why =
-                    format!("the bounds of {name} on its card are far beyond those of other agencies");
+                let why = format!(
+                    "the bounds of {name} on its card are far beyond those of other agencies"
+                );
                 OmittedAgency::new(entry, why)
             }));
             exceeded.is_none()
@@ -459,8 +460,8 @@ impl UnreachableAccuracy {
     pub fn problem(&self) -> String {
         let Self { rows, multiplier, default_rows } = self;
         format!(
-            "{rows}: this accuracy needs a noise multiplier of {multiplier:.3}, but the supported range is 0.1 to 1e6. With the \
-             default of {DEFAULT_NOISE}, a count is accurate to {default_rows:.0} rows"
+            "{rows}: this accuracy needs a noise multiplier of {multiplier:.3}, but the supported range is 0.1 to \
+             1e6. With the default of {DEFAULT_NOISE}, a count is accurate to {default_rows:.0} rows"
         )
     }
 }

@@ -315,14 +315,16 @@ fn noise_multiplier_is_derived_from_the_target_accuracy() {
         (forecast.count_half_width, job.query.unwrap().noise_multiplier)
     };
     let (default_width, _) = half_width_and_multiplier(Noise::Multiplier(20.0));
-    let (narrow_width, multiplier) = half_width_and_multiplier(Noise::CountAccuracy(default_width / 2.0));
+    let (narrow_width, multiplier) =
+        half_width_and_multiplier(Noise::CountAccuracy(default_width / 2.0));
     assert!(
         narrow_width <= default_width / 2.0 && narrow_width > 0.48 * default_width,
         "{narrow_width} {default_width}"
     );
     assert!(multiplier.to_string().len() <= 4, "{multiplier} must be rounded to three digits");
     let error =
-        PreparedQuery::new(None, None, &parsed, &entries, None, Noise::CountAccuracy(0.001)).unwrap_err();
+        PreparedQuery::new(None, None, &parsed, &entries, None, Noise::CountAccuracy(0.001))
+            .unwrap_err();
     assert!(error.to_string().contains("--within 0.001"), "{error}");
 }
 
@@ -495,8 +497,14 @@ fn deferrals_are_reported_once_and_short_waits_not_at_all() {
     let status = from_older_aggregator(&status);
     let lines = messages.new_lines(&status, soon);
     assert!(lines[0].starts_with("va is waiting for approval: "), "{lines:?}");
-    assert!(lines[1].contains("hp accepts queries only during certain hours (outside-hours: until 2027"));
-    assert_eq!(lines[2], "dl has deferred the query: technical problem there: the dataset cannot be read now");
+    assert!(
+        lines[1]
+            .contains("hp accepts queries only during certain hours (outside-hours: until 2027")
+    );
+    assert_eq!(
+        lines[2],
+        "dl has deferred the query: technical problem there: the dataset cannot be read now"
+    );
     assert!(messages.new_lines(&status, Duration::from_secs(9)).is_empty());
 }
 

@@ -171,7 +171,10 @@ pub fn card_section(entry: &Entry) -> Section {
     let key = VerifyingKey(entry.report.signing_key).fingerprint();
     let RegistrationFacts { unit, version, date, .. } = &card.facts;
     let mut facts = card.display_fields();
-    facts.insert(1, ("records", format!("{records} declared; the privacy budget protects each {unit}")));
+    facts.insert(
+        1,
+        ("records", format!("{records} declared; the privacy budget protects each {unit}")),
+    );
     facts.push(("card", format!("{hash}, version {version} of {date}, signed with {key}")));
     let columns = card.columns.iter();
     let columns =

@@ -17,7 +17,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_job::catalogue::{TermsMatch, Study, UnpublishedColumns, fit, study_digest};
+use tributary_job::catalogue::{Study, TermsMatch, UnpublishedColumns, fit, study_digest};
 use tributary_secagg::Digest;
 use tributary_settings::nearest::nearest;
 use tributary_store::{Store, StoreError, StoredStudy};
@@ -145,7 +145,8 @@ pub fn find_by_prefix<T>(
 ) -> Result<T, OperationError> {
     let wanted = hash.trim().to_ascii_lowercase();
     if wanted.len() < MIN_HASH_DIGITS {
-        let problem = format!("a study must be identified by at least {MIN_HASH_DIGITS} digits of its hash");
+        let problem =
+            format!("a study must be identified by at least {MIN_HASH_DIGITS} digits of its hash");
         return Err(OperationError::Invalid(problem));
     }
     let mut found = all.into_iter().filter(|one| hash_of(one).starts_with(&wanted));

@@ -1,7 +1,7 @@
 //! Default values of the portal's study form, and a check of whether every agency's terms of use exclude a study.
 
 use tributary_job::Operation;
-use tributary_job::catalogue::{TermsMatch, Study, StudyRequester, fit};
+use tributary_job::catalogue::{Study, StudyRequester, TermsMatch, fit};
 use tributary_value::calendar::{SECONDS_PER_DAY, format_utc_date};
 
 use super::{addresses_agency, default_end_date};
@@ -52,7 +52,9 @@ pub fn excluded_everywhere(study: &Study, entries: &[Entry]) -> Option<String> {
     for entry in
         entries.iter().filter(|entry| addresses_agency(study, entry.report.agency.as_str()))
     {
-        let TermsMatch::Excluded(codes) = fit(&entry.card.as_ref()?.terms, study) else { return None };
+        let TermsMatch::Excluded(codes) = fit(&entry.card.as_ref()?.terms, study) else {
+            return None;
+        };
         reasons.extend(codes);
     }
     reasons.sort();

@@ -264,7 +264,8 @@ impl StudyStatus {
         let hash = study_digest(text.as_bytes()).to_string();
         ensure!(
             hash == status.hash,
-            "the aggregator returned a study that does not match the hash {}. The aggregator may be faulty or dishonest, so tell the agencies",
+            "the aggregator returned a study that does not match the hash {}. The aggregator may be faulty or \
+             dishonest, so tell the agencies",
             status.short_hash()
         );
         Ok(status)

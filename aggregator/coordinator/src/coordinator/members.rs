@@ -226,7 +226,9 @@ impl Coordinator {
                 return;
             }
             Refusal::NotYet => return self.on_deferred(now, node, reason, effects),
-            Refusal::UnreadableDataset if self.epoch_facts.is_none() && self.can_exclude_one_more() => {
+            Refusal::UnreadableDataset
+                if self.epoch_facts.is_none() && self.can_exclude_one_more() =>
+            {
                 return self.begin_without(now, node, &reason.text, effects);
             }
             Refusal::UnreadableDataset | Refusal::Final if self.epoch_facts.is_none() => {

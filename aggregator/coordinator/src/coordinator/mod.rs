@@ -129,7 +129,9 @@ pub enum CoordinatorError {
     #[error(transparent)]
     Identity(#[from] Fault),
     /// The stored data is inconsistent.
-    #[error("cannot use the stored state of the job: {0}; restore a backup or submit the job again")]
+    #[error(
+        "cannot use the stored state of the job: {0}; restore a backup or submit the job again"
+    )]
     Stored(String),
 }
 

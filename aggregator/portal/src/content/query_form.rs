@@ -135,7 +135,8 @@ pub async fn prepare_query(
         ParsedQuery::parse(&form.sql).map_err(|refusal| query_field_error(refusal.into()))?;
     let column = form.person.trim();
     if column.is_empty() && protects_persons(parsed.table(), entries) {
-        let problem = "the privacy unit of this dataset is a person, not a row: name the column that identifies each person";
+        let problem = "the privacy unit of this dataset is a person, not a row: name the column that identifies each \
+            person";
         return Err(FieldError::new("person", problem).into());
     }
     let person = (!column.is_empty()).then(|| Person { column: column.to_owned(), records: 1 });

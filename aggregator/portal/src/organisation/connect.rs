@@ -102,8 +102,7 @@ pub async fn submit_code(
     let command = match visitor.portal.store.use_code(&code.hash(), &name, code_use, now).await? {
         Ok(command) => command,
         Err(CodeRefusal::Unknown) => {
-            let text =
-                "No command is waiting with this code: the code is mistyped, was already used, or has expired.";
+            let text = "No command is waiting with this code: the code is mistyped, was already used, or has expired.";
             return Err(retry_page(StatusCode::NOT_FOUND, text));
         }
         Err(CodeRefusal::TooMany) => {

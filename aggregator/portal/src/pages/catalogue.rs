@@ -143,7 +143,11 @@ fn summarise_columns<'a>(names: impl Iterator<Item = &'a str>, cards: usize) -> 
     let mut counts: Vec<(&str, usize)> = counts.into_iter().collect();
     counts.sort_by_key(|(_, count)| Reverse(*count));
     let label = |(name, count): &(&str, usize)| {
-        if *count == cards { (*name).to_owned() } else { format!("{name} (in {count} of {cards} dataset cards)") }
+        if *count == cards {
+            (*name).to_owned()
+        } else {
+            format!("{name} (in {count} of {cards} dataset cards)")
+        }
     };
     join_truncated(counts.iter().map(label), MAX_LISTED_COLUMNS).unwrap_or_default()
 }

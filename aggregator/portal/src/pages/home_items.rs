@@ -142,11 +142,9 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
             let disconnected =
                 disconnected.filter(|(one, _)| one.certificate.is_some() == has_certificate);
             let disconnected = names(disconnected.map(|(one, _)| one.agency.as_str()));
-            all.extend(
-                disconnected.map(|disconnected| {
-                    Item::plain((Tone::Failure, badge_label), disconnected, remedy)
-                }),
-            );
+            all.extend(disconnected.map(|disconnected| {
+                Item::plain((Tone::Failure, badge_label), disconnected, remedy)
+            }));
         }
         let stalled = overview.running.jobs.iter().filter(|job| job.stalled);
         all.extend(
@@ -235,8 +233,9 @@ pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
             format_utc_date(withdrawal.at),
             format!("{}/{}", withdrawal.agency, withdrawal.dataset),
         );
-        let note =
-            format!("On {day}. `aggregator lineage` lists the models and answers that used the dataset.");
+        let note = format!(
+            "On {day}. `aggregator lineage` lists the models and answers that used the dataset."
+        );
         all.push((day, Item::plain((Tone::Failure, "withdrawn"), name, &note)));
     }
     all.sort_by(|a, b| b.0.cmp(&a.0));

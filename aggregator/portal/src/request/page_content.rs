@@ -84,9 +84,7 @@ impl From<OperationError> for ErrorPage {
             OperationError::Invalid(_) | OperationError::InvalidField { .. } => {
                 Self::new(StatusCode::BAD_REQUEST, "Invalid request", &text)
             }
-            OperationError::Refused(_) => {
-                Self::new(StatusCode::CONFLICT, "Request refused", &text)
-            }
+            OperationError::Refused(_) => Self::new(StatusCode::CONFLICT, "Request refused", &text),
             OperationError::Store(error) => error.into(),
         }
     }

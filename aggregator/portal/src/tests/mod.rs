@@ -306,7 +306,8 @@ async fn job_and_model_pages_show_their_status() {
     let runs = site.get("/jobs/runs", &ada).await;
     assert_eq!(header(&runs, "refresh"), "10");
     // `isle` is one of the job's agencies.
-    for part in ["according to the job log", "Privacy budget spent by round", "isle", "?reload=no"] {
+    for part in ["according to the job log", "Privacy budget spent by round", "isle", "?reload=no"]
+    {
         assert!(runs.contains(part), "{part}: {runs}");
     }
     assert_eq!(header(&site.get("/jobs/runs?reload=no", &ada).await, "refresh"), "");

@@ -149,7 +149,10 @@ async fn members_queries_and_studies_default_to_their_project() {
     assert!(page.contains(job) && page.contains("Mine") && !page.contains("/jobs/open"), "{page}");
     create(&site.store, "second", "").await.unwrap();
     let several = site.post("/studies/new", &ada, form).await;
-    assert!(status(&several) == 400 && several.contains("set the project to one of cardio, second"), "{several}");
+    assert!(
+        status(&several) == 400 && several.contains("set the project to one of cardio, second"),
+        "{several}"
+    );
 }
 
 /// Makes the gRPC call `name` as the member `who` for this job and study, and returns the result as text. Returns

@@ -16,8 +16,10 @@ async fn a_study_goes_from_the_form_to_the_agencies() {
     let dataset = site.get("/catalogue/nih/flights", &bob).await;
     assert!(dataset.contains("You have no study yet") && dataset.contains("/ask?sql=SELECT"));
     let form = site.get("/studies/new?dataset=flights", &bob).await;
-    for part in ["name=\"dataset\" value=\"flights\"", "Comparing groups of people needs &quot;fairness&quot;"]
-    {
+    for part in [
+        "name=\"dataset\" value=\"flights\"",
+        "Comparing groups of people needs &quot;fairness&quot;",
+    ] {
         assert!(form.contains(part), "{part}: {form}");
     }
 

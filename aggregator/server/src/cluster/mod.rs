@@ -90,7 +90,8 @@ impl Cluster {
                     });
                 }
                 Ok(None) => bail!(
-                    "another process has started as {}, so this process is stopping: give each process its own `address` under [cluster]",
+                    "another process has started as {}, so this process is stopping: give each process its own \
+                     `address` under [cluster]",
                     self.name
                 ),
                 Err(error) => tracing::debug!(%error, "cannot renew the lease"),
@@ -149,7 +150,8 @@ impl Cluster {
     fn mark_lease_expired(&self) {
         if self.lease_state.borrow().held_since.is_some() {
             tracing::error!(
-                "this process has not reached the database for {} s, or was suspended: other processes may take over its jobs",
+                "this process has not reached the database for {} s, or was suspended: other processes may take over \
+                 its jobs",
                 LEASE.as_secs()
             );
             self.lease_state

@@ -142,7 +142,8 @@ mod tests {
         let mut tracker = CapacityTracker::new(Limits { jobs, memory: 100 << 20 });
         let mut results = Vec::new();
         for (&(id, _, mib), agencies) in all.iter().zip(&rosters) {
-            let job = ResourceDemand { id, agencies, is_query: false, memory: mib.map(|mib| mib << 20) };
+            let job =
+                ResourceDemand { id, agencies, is_query: false, memory: mib.map(|mib| mib << 20) };
             let admitted = tracker.admit(job, |agency| 1 + usize::from(agency == "b"));
             results.push(admitted.err().unwrap_or_default());
         }

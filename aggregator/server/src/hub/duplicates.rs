@@ -99,8 +99,8 @@ impl DuplicateNodes {
     fn duplicate_message(&self, agency: &str, address: &str, why: &str) -> String {
         let other = self.newest.get(agency).map_or("?", |(_, other)| other);
         format!(
-            "two copies of the data directory of {agency} are in use: by this node at {address}, and by a node at {other} {why}. Stop \
-             the unwanted copy permanently"
+            "two copies of the data directory of {agency} are in use: by this node at {address}, and by a node at \
+             {other} {why}. Stop the unwanted copy permanently"
         )
     }
 }
@@ -117,7 +117,10 @@ mod tests {
         };
         // The node connects, reconnects, and restarts.
         for (process, live) in [(1, false), (1, true), (2, false)] {
-            assert_eq!(admit(process, live).unwrap(), "a newer session of this agency has connected");
+            assert_eq!(
+                admit(process, live).unwrap(),
+                "a newer session of this agency has connected"
+            );
         }
         // A copy takes over. The replaced process receives the reason, and again on each reconnection.
         for text in

@@ -117,7 +117,8 @@ impl Hub {
         };
         if self.must_compare_ledger(agency, hello, known_head) {
             ledger_heads::send_known_head(agency, hello, known_head, frames);
-            let text = "another node of this agency is connected: this node compares its budget ledger with the other node's, and reconnects";
+            let text = "another node of this agency is connected: this node compares its budget ledger with the other \
+                node's, and reconnects";
             session.refuse(SessionRefusalCode::Busy, text);
             return Ok(());
         }

@@ -26,7 +26,8 @@ pub(super) async fn explain_refusal(store: &Store, event: Event, spec: &JobSpec)
     let code = RefusalCode::ApprovalRefused;
     let message = reason.text.strip_prefix(code.as_str()).and_then(|rest| rest.strip_prefix(": "));
     if let Some(message) = message.filter(|_| is_code(code)) {
-        reason.text = format!("{code}: the agency's data steward writes: \"{}\"", printable(message));
+        reason.text =
+            format!("{code}: the agency's data steward writes: \"{}\"", printable(message));
         return Event::Refused(node, refusal, reason);
     }
     let explanation = if is_code(RefusalCode::UnknownStudy) {

@@ -21,7 +21,8 @@ use super::messages::{Context, StartMode, View};
 use crate::blocking;
 
 /// The end reason of a query that was running when the service stopped.
-const QUERY_INTERRUPTED_REASON: &str = "the service restarted while the query was running: run the query again. Privacy budget that agencies had charged for it stays charged";
+const QUERY_INTERRUPTED_REASON: &str = "the service restarted while the query was running: run the query again. \
+    Privacy budget that agencies had charged for it stays charged";
 
 /// Creates a job's runner. Returns `None` if the job failed before it had a coordinator.
 pub(super) async fn create_runner(

@@ -144,7 +144,8 @@ pub(super) fn resolve_outcome(
             let example = event.map_or("", String::as_str);
             ensure!(
                 values.len() == 2,
-                "{name} must be numeric or binary, but its number of distinct values is {}; name the event, as in I({name} == {example:?})",
+                "{name} must be numeric or binary, but its number of distinct values is {}; name the event, as in \
+                 I({name} == {example:?})",
                 values.len()
             );
             event.cloned().map(Transformation::Is)

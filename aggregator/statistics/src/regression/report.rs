@@ -256,7 +256,8 @@ fn warnings(terms: &[Term<'_>], fit: &Fit, outcome: &Outcome) -> Vec<String> {
     {
         let scarce_unit = if counts.events.is_some() { "events" } else { "records" };
         warnings.push(format!(
-            "There are few {scarce_unit} for this many terms at this epsilon, so the coverage of the confidence intervals may be below 95 %."
+            "There are few {scarce_unit} for this many terms at this epsilon, so the coverage of the confidence \
+             intervals may be below 95 %."
         ));
     }
     warnings

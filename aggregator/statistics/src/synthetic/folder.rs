@@ -137,7 +137,8 @@ impl OutputFolder {
                 name.to_str().and_then(|name| name.strip_prefix(&self.table)?.strip_prefix('.'));
             if extension.is_some_and(|extension| !extension.ends_with("csv")) {
                 bail!(
-                    "{} may hold the real table, and synthetic rows must not be written to the same folder: choose another --out",
+                    "{} may hold the real table, and synthetic rows must not be written to the same folder: choose \
+                     another --out",
                     entry.path().display()
                 );
             }

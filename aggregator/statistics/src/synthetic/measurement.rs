@@ -169,7 +169,8 @@ impl Measurement {
             && person_sizes.iter().all(|size| is_valid_magnitude(*size));
         ensure!(
             are_columns_valid && are_tables_valid && are_totals_valid && !self.agencies.is_empty(),
-            "the measurement is damaged: its columns, counts and agencies are inconsistent. Rerun the command that created the measurement"
+            "the measurement is damaged: its columns, counts and agencies are inconsistent. Rerun the command that \
+             created the measurement"
         );
         Ok(())
     }

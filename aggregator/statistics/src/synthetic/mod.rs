@@ -128,7 +128,11 @@ impl Request for SynthesizeArgs {
         let measurement = Measurement::load(path)
             .with_context(|| format!("--from-measurement {}", path.display()))?;
         if let Some(table) = self.table.as_ref().filter(|table| **table != measurement.table) {
-            bail!("{} is a measurement of the table {:?}, not {table:?}", path.display(), measurement.table);
+            bail!(
+                "{} is a measurement of the table {:?}, not {table:?}",
+                path.display(),
+                measurement.table
+            );
         }
         self.write(&measurement, None).map(Some)
     }

@@ -70,7 +70,10 @@ impl WrittenOutput {
             self.measurement_path.as_ref().map(|path| path.display().to_string());
         let pattern = self.out.join("AGENCY").join(format!("{}.csv", measurement.table));
         let source = measurement_path.as_ref().map_or_else(
-            || "the columns' bounds and lists of values only; the columns are independent".to_owned(),
+            || {
+                "the columns' bounds and lists of values only; the columns are independent"
+                    .to_owned()
+            },
             |path| format!("{path}; --from-measurement makes more rows from it at no privacy cost"),
         );
         let facts = [

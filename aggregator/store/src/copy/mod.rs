@@ -122,7 +122,8 @@ impl Store {
     ) -> Result<CopySummary, StoreError> {
         let database = path.display().to_string();
         if SQLITE_SUFFIXES.iter().any(|suffix| with_suffix(path, suffix).exists()) {
-            let problem = "the file already exists, and nothing was changed. Move it elsewhere, together with its -wal and -shm files";
+            let problem = "the file already exists, and nothing was changed. Move it elsewhere, together with its \
+                -wal and -shm files";
             return Err(StoreError::Unsuitable { database, problem: problem.to_owned() });
         }
         let partial = with_suffix(path, ".partial");
@@ -191,8 +192,10 @@ impl Store {
             CopySummary { tables: tables.len(), database, objects, ..CopySummary::default() };
         for (table, contents) in tables.iter().zip(table_contents) {
             if hash_and_copy_table(table, &mut to, None).await? != contents {
-                let problem =
-                    format!("the table {} failed verification: the rows read back differ from the rows written", table.name);
+                let problem = format!(
+                    "the table {} failed verification: the rows read back differ from the rows written",
+                    table.name
+                );
                 return Err(to.unsuitable(&problem));
             }
             summary.rows += contents.rows;
@@ -203,8 +206,7 @@ impl Store {
         summary.logs = target_heads.len();
         let mut source_tx = self.pool.begin_reading().await?;
         if log_heads(&mut source_tx).await? != target_heads {
-            let problem =
-                "the database was changed while it was copied: stop the service, and run no other command";
+            let problem = "the database was changed while it was copied: stop the service, and run no other command";
             return Err(StoreError::Unsuitable {
                 database: self.name(),
                 problem: problem.to_owned(),

@@ -117,7 +117,10 @@ async fn copy_to_postgres_with_objects_and_back_preserves_the_state() {
     let (to_file, serving) = (Destination::File(round_trip_file.clone()), connect().await);
     serving.queue().await.unwrap();
     let in_service = second.copy_to(&to_file, None, &KEY).await.unwrap_err().to_string();
-    assert!(in_service.contains("the database is in use") && !round_trip_file.exists(), "{in_service}");
+    assert!(
+        in_service.contains("the database is in use") && !round_trip_file.exists(),
+        "{in_service}"
+    );
     let backup = dir.path().join("backup.db");
     second.snapshot(&backup).await.unwrap();
     serving.close().await;

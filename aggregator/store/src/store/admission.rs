@@ -45,9 +45,9 @@ impl Store {
             .ok()
             .and_then(|moved_at| moved_at.format(&Rfc3339).ok());
         Err(self.unsuitable(format!(
-            "the aggregator's state has moved to {destination} at {}: name the new database under [store] in aggregator.toml. To use \
-             the old database instead, losing all changes since the move, including revocations, run `aggregator store \
-             reopen`",
+            "the aggregator's state has moved to {destination} at {}: name the new database under [store] in \
+             aggregator.toml. To use the old database instead, losing all changes since the move, including \
+             revocations, run `aggregator store reopen`",
             moved_at.unwrap_or_default()
         )))
     }
@@ -88,7 +88,9 @@ impl Store {
     }
 
     pub(crate) fn not_empty(&self) -> StoreError {
-        self.unsuitable("the database is not empty, and nothing was changed. Use a new database".to_owned())
+        self.unsuitable(
+            "the database is not empty, and nothing was changed. Use a new database".to_owned(),
+        )
     }
 
     pub(crate) fn unsuitable(&self, problem: String) -> StoreError {
@@ -135,8 +137,8 @@ impl Store {
             return Ok(());
         }
         Err(self.unsuitable(format!(
-            "the database needs a migration, but processes of an older version are using it: {}. Stop those processes first, or use the \
-             older program. Nothing was changed",
+            "the database needs a migration, but processes of an older version are using it: {}. Stop those processes \
+             first, or use the older program. Nothing was changed",
             running_processes.join(", ")
         )))
     }

@@ -167,7 +167,8 @@ impl Store {
         }
         let select = query_scalar::<bool>("SELECT current_setting('transaction_read_only') = 'on'");
         let (database, cause) = (self.name(), FailureCause::ReadOnly);
-        let read_only = StoreError::Server { database, cause, error: "the database is read-only".to_owned() };
+        let read_only =
+            StoreError::Server { database, cause, error: "the database is read-only".to_owned() };
         select
             .fetch_one(&self.pool)
             .await

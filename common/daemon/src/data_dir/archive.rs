@@ -169,7 +169,10 @@ impl StagingFolder {
         write(&temporary_path, &contents, &files).map_err(io_context(write_context))?;
         // Verify the archive before giving it its final name.
         if verify(&temporary_path)? != contents {
-            return refuse("the backup failed verification: the data read back differ from the data written".to_owned());
+            return refuse(
+                "the backup failed verification: the data read back differ from the data written"
+                    .to_owned(),
+            );
         }
         let create_context = || format!("creating {}", out.display());
         fs::rename(&temporary_path, out).map_err(io_context(create_context))?;
@@ -257,8 +260,8 @@ pub fn restore_with_state(
     }
     if !missing.is_empty() {
         return refuse(format!(
-            "the backup was made without keys, so these files are missing: {}. Copy these key files into {}, or name their folder \
-             with --keys. Nothing was changed",
+            "the backup was made without keys, so these files are missing: {}. Copy these key files into {}, or name \
+             their folder with --keys. Nothing was changed",
             missing.join(", "),
             dir.display()
         ));
@@ -390,7 +393,10 @@ fn visit(
 }
 
 fn damaged_error(path: &Path) -> ArchiveError {
-    ArchiveError::Refused(format!("{} is damaged or not a backup; use another backup", path.display()))
+    ArchiveError::Refused(format!(
+        "{} is damaged or not a backup; use another backup",
+        path.display()
+    ))
 }
 
 fn write(path: &Path, contents: &Contents, files: &[(&str, &Path)]) -> io::Result<()> {

@@ -70,7 +70,9 @@ impl Mail {
     }
 
     pub(super) fn without_recipients(config: &FollowConfig, dir: &Path) -> Result<Self, String> {
-        let from = parse_mailbox(config.from.as_deref().ok_or("`from` must be set to the sender's mail address")?)?;
+        let from = parse_mailbox(
+            config.from.as_deref().ok_or("`from` must be set to the sender's mail address")?,
+        )?;
         let smtp = config.smtp.as_deref().unwrap_or_default();
         let (encryption, default_port) = match smtp.split_once("://") {
             Some(("smtp+starttls", _)) => (Encryption::StartTls, 587),

@@ -70,7 +70,9 @@ impl WebHook {
         }
         let is_collector = collector.is_some();
         let format = match config.format.as_deref().map(BodyFormat::parse).transpose()? {
-            Some(_) if is_collector => return Err("`format` does not apply to an OpenTelemetry collector".into()),
+            Some(_) if is_collector => {
+                return Err("`format` does not apply to an OpenTelemetry collector".into());
+            }
             None | Some(BodyFormat::Json) if config.whole_record => Some(BodyFormat::Json),
             Some(_) if config.whole_record => {
                 return Err("the whole audit log needs format = \"json\"".into());
@@ -170,7 +172,11 @@ impl WebHook {
         let Some(file) = &self.path_file else { return Ok(self.url.clone()) };
         let joined = self.url.join(&network::read_secret_line(file)?).ok();
         joined.filter(|url| url.origin() == self.url.origin()).ok_or_else(|| {
-            format!("{} must hold a URL path, or a full URL that begins with {}", file.display(), self.origin())
+            format!(
+                "{} must hold a URL path, or a full URL that begins with {}",
+                file.display(),
+                self.origin()
+            )
         })
     }
 
@@ -203,9 +209,9 @@ impl WebHook {
 fn signing_key(file: &Path) -> Result<hmac::Key, String> {
     let secret = network::read_secret_line(file)?;
     let bytes = Zeroizing::new(match secret.strip_prefix("whsec_") {
-        Some(encoded) => STANDARD
-            .decode(encoded)
-            .map_err(|_| format!("{}: the secret after the prefix whsec_ is not valid Base64", file.display()))?,
+        Some(encoded) => STANDARD.decode(encoded).map_err(|_| {
+            format!("{}: the secret after the prefix whsec_ is not valid Base64", file.display())
+        })?,
         None => secret.as_bytes().to_vec(),
     });
     Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes))

@@ -85,7 +85,8 @@ impl ClientKey {
         });
         let signed =
             [header.into(), claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-        let signature = self.sign(signed.as_bytes()).map_err(|_| "cannot sign with the client key")?;
+        let signature =
+            self.sign(signed.as_bytes()).map_err(|_| "cannot sign with the client key")?;
         Ok(Zeroizing::new(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))))
     }
 

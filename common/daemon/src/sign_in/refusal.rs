@@ -17,7 +17,9 @@ pub enum Refusal {
     #[error("Sign-in to this site is unavailable at the moment. The site's log has the reason.")]
     Internal(String),
     /// The provider's response does not match the settings.
-    #[error("The settings of this site and of your organisation's sign-in provider do not match: {0}.")]
+    #[error(
+        "The settings of this site and of your organisation's sign-in provider do not match: {0}."
+    )]
     Misconfigured(String),
     /// The callback belongs to another browser or is a replay.
     #[error(
@@ -37,8 +39,8 @@ pub enum Refusal {
     Audience,
     /// The token is not valid at the current time.
     #[error(
-        "The token from your organisation's sign-in provider is not valid now: by this site's clock it was issued {minutes} \
-         minutes in the {side}. One of the two clocks is probably wrong."
+        "The token from your organisation's sign-in provider is not valid now: by this site's clock it was issued \
+         {minutes} minutes in the {side}. One of the two clocks is probably wrong."
     )]
     Clock {
         /// Difference between the issue time and now.
@@ -48,7 +50,8 @@ pub enum Refusal {
     },
     /// The token lacks a value that the settings require, such as an assurance level.
     #[error(
-        "This site needs the claim \"{claim}\" to be {accepted}, but your organisation's sign-in provider sent \"{found}\"."
+        "This site needs the claim \"{claim}\" to be {accepted}, but your organisation's sign-in provider sent \
+         \"{found}\"."
     )]
     RequiredClaim {
         /// The claim's name.
@@ -60,13 +63,14 @@ pub enum Refusal {
     },
     /// The named claim contains no groups.
     #[error(
-        "Your organisation's sign-in provider lists no groups for you (in the claim \"{0}\"), so you have no role at this site."
+        "Your organisation's sign-in provider lists no groups for you (in the claim \"{0}\"), so you have no role at \
+         this site."
     )]
     NoGroups(String),
     /// The provider omitted the groups, or their number exceeds the limit.
     #[error(
-        "You are in more groups than a token can list. Your organisation's sign-in provider must be configured to send only \
-         the groups that this site uses."
+        "You are in more groups than a token can list. Your organisation's sign-in provider must be configured to \
+         send only the groups that this site uses."
     )]
     TooManyGroups,
     /// The user is authenticated, but the site's rules deny access. Contains the site's message.

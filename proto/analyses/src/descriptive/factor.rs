@@ -77,7 +77,9 @@ impl<'a> GroupReader<'a> {
         // number needs its own limit: `group` stops at the first factor that a row does not match, so a long list would
         // make the running time depend on the data.
         if factors.len() > MAX_FACTORS {
-            return Err(AnalysisError(format!("too many grouping columns: group by at most {MAX_FACTORS} columns")));
+            return Err(AnalysisError(format!(
+                "too many grouping columns: group by at most {MAX_FACTORS} columns"
+            )));
         }
         let factors =
             factors.iter().map(|factor| factor.reader(context)).collect::<Result<Vec<_>, _>>()?;

@@ -70,7 +70,9 @@ impl Reader {
                         ));
                     }
                 },
-                _ => return Err(fail("the column is categorical, but a numeric column is required")),
+                _ => {
+                    return Err(fail("the column is categorical, but a numeric column is required"));
+                }
             }
         }
         for operation in &operations {

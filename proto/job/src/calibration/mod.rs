@@ -15,7 +15,7 @@ mod output_layer;
 
 use crate::model::state::ModelState;
 use crate::plan::Plan;
-use crate::spec::{JobSpec, LabelValues, ErrorCollector, SpecError};
+use crate::spec::{ErrorCollector, JobSpec, LabelValues, SpecError};
 
 pub use fit::Adjustment;
 use fit::Fit;
@@ -276,7 +276,9 @@ fn check_support(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str
     let is_large_enough = parameters.is_some_and(|count| count >= Fit::len(response) as u64)
         && sum_len.is_none_or(|length| length >= response.coordinates());
     if !is_large_enough {
-        return Err("the model has too few parameters: the calibration statistics do not fit into its update vector");
+        return Err(
+            "the model has too few parameters: the calibration statistics do not fit into its update vector",
+        );
     }
     Ok((response, output_layer))
 }

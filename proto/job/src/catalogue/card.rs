@@ -194,7 +194,8 @@ impl DatasetCard {
         let has_valid_dates =
             self.period.len() <= 2 && self.period.iter().all(|day| is_iso_date(day));
         let in_order = self.period.is_sorted();
-        let problem = "must give the first and the last date, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; omit the last date if records are still being added";
+        let problem = "must give the first and the last date, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; \
+            omit the last date if records are still being added";
         collected_mistakes.require(has_valid_dates && in_order, "period", problem);
         check_required_line(
             collected_mistakes,

@@ -154,7 +154,12 @@ impl Limits {
         let local_epochs = spec.training.local.map_or(0, |local| local.epochs);
         let sums = if spec.query.is_some() { plan.main().vector_len } else { 0 };
         for (key, quantity, needed, allowed) in [
-            ("max_rounds", "secure aggregation rounds", u64::from(plan.rounds), u64::from(self.max_rounds)),
+            (
+                "max_rounds",
+                "secure aggregation rounds",
+                u64::from(plan.rounds),
+                u64::from(self.max_rounds),
+            ),
             (
                 "max_parameters",
                 "parameters",

@@ -21,7 +21,7 @@ use tributary_settings::{SettingError, format_mistakes};
 pub use card::{Contact, DatasetCard, MAX_CARD_BYTES, RegistrationFacts, card_digest};
 pub use column::{CategoryCard, ColumnCard, DateCard, MAX_COLUMNS, MAX_VALUES, NumberCard};
 pub use column_access::UnpublishedColumns;
-pub use fit::{TermsMatch, InheritedTerms, fit};
+pub use fit::{InheritedTerms, TermsMatch, fit};
 pub use limits::{Budget, Limits, Remaining, Violation, is_publishable_name};
 pub use study::{Research, Study, StudyRequester, study_digest};
 pub use terms::{Terms, UseTerm};

@@ -207,7 +207,8 @@ impl Study {
         for column in self.columns.iter().take(MAX_COLUMNS) {
             check_required_line(mistakes, "columns", column, MAX_NAME_CHARS);
         }
-        let problem = "must be general, health, disease:MONDO:0005148 (with the MONDO ID of the disease), ancestry or methods";
+        let problem = "must be general, health, disease:MONDO:0005148 (with the MONDO ID of the disease), ancestry or \
+            methods";
         mistakes.require(self.kind().is_some(), "research", problem);
         mistakes.check(check_line("ethics", &self.ethics, MAX_TITLE_CHARS));
         mistakes.require(

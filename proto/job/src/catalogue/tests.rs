@@ -89,7 +89,8 @@ fn all_card_mistakes_are_reported_together() {
     let expected = [
         "titel: unknown field `titel`, did you mean `title`?",
         "title: is empty",
-        "period: must give the first and the last date, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; omit the last date if records are still being added",
+        "period: must give the first and the last date, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; omit \
+         the last date if records are still being added",
         "contact.email: must be an email address such as data@nih.example",
         "terms.permission: unknown code \"GRV\"; did you mean GRU?",
         "terms.modifiers: TS needs a number of months, as in TS:12",

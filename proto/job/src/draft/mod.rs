@@ -131,7 +131,8 @@ impl Draft {
 
     fn write(&self) -> String {
         let Self { origin, dataset, column, .. } = self;
-        let mut out = format!("# {origin}\n# To list all settings, run `aggregator reference job`.\n");
+        let mut out =
+            format!("# {origin}\n# To list all settings, run `aggregator reference job`.\n");
         let mut line = |text: String| _ = writeln!(out, "{text}");
         line(format!("name = {}", quoted(dataset)));
         let target_name: String =
@@ -349,6 +350,12 @@ mod tests {
     #[test]
     fn draft_with_too_few_agencies_is_rejected() {
         let two_agencies = Draft { agencies: vec!["a".into(), "b".into()], ..draft() };
-        assert!(two_agencies.to_toml().unwrap_err().to_string().contains("agencies are supported, but the job lists 2"));
+        assert!(
+            two_agencies
+                .to_toml()
+                .unwrap_err()
+                .to_string()
+                .contains("agencies are supported, but the job lists 2")
+        );
     }
 }

@@ -198,7 +198,9 @@ fn state_with_inconsistent_fairness_sums_is_rejected() {
     assert!(error_after(&|sums| sums.truncate(1)).contains("sums do not match"));
     assert!(error_after(&|sums| sums[1].truncate(1)).contains("sums do not match"));
     let passed = fairness_sum(&job, [0.7, 0.7]);
-    assert!(error_after(&|sums| sums[0].clone_from(&passed)).contains("verdict that ended the job"));
+    assert!(
+        error_after(&|sums| sums[0].clone_from(&passed)).contains("verdict that ended the job")
+    );
     let without_sums = ModelState { kept_sums: None, ..good.clone() };
     assert!(plan.check_fairness(&without_sums).is_err());
     let hash = |state: &ModelState| state.hash(&job.hash());

@@ -100,7 +100,9 @@ pub(super) fn check_intervals(intervals: &[f64]) -> Result<(), SpecError> {
     let mut previous_end = 0.0;
     for (number, end) in (1..).zip(intervals) {
         if !(*end > 0.0 && *end <= 1e30) {
-            return refuse(format!("end point {number} is {end}: must be above 0 and at most 1e30"));
+            return refuse(format!(
+                "end point {number} is {end}: must be above 0 and at most 1e30"
+            ));
         }
         // Trainers compare durations with the end points in `f32`.
         if (*end as f32) <= (previous_end as f32) {

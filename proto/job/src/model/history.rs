@@ -68,7 +68,8 @@ impl Evaluations {
             return None;
         }
         let floats = bytes.chunks_exact(4).filter_map(|v| v.first_chunk().copied());
-        let best = BestEvaluation { evaluation, parameters: floats.map(f32::from_le_bytes).collect() };
+        let best =
+            BestEvaluation { evaluation, parameters: floats.map(f32::from_le_bytes).collect() };
         Some(Self { sums, best: Some(best) })
     }
 

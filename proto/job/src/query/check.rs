@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Column, Filter, Formula, Having, Key, Layout, Moments, QuerySpec, Tally};
-use crate::spec::{MAX_RECORDS_PER_PERSON, ErrorCollector, SpecError, check_line, require};
+use crate::spec::{ErrorCollector, MAX_RECORDS_PER_PERSON, SpecError, check_line, require};
 
 /// Maximum length of a query's vector of sums.
 pub const MAX_CELLS: usize = 1 << 18;
@@ -144,7 +144,8 @@ impl QuerySpec {
                 && formula.compile(self, layout).is_some()
         };
         if !formulas.iter().all(is_valid) {
-            let problem = "a formula is nested too deeply, or refers to a sum that is not in `tables`";
+            let problem =
+                "a formula is nested too deeply, or refers to a sum that is not in `tables`";
             errors.report("answer", problem);
         }
         let depth_is_valid =
@@ -320,7 +321,11 @@ fn check_filter(field: &str, filter: Option<&Filter>, columns: &Columns) -> Resu
                 let listed = columns.get(column).map(Column::values).unwrap_or_default();
                 let listed: BTreeSet<&String> = listed.iter().collect();
                 let known = values.iter().all(|value| listed.contains(value));
-                errors.require(known, field, "refers to a value that is not among the column's listed values");
+                errors.require(
+                    known,
+                    field,
+                    "refers to a value that is not among the column's listed values",
+                );
                 (column, Some(false))
             }
         };

@@ -92,7 +92,10 @@ impl Constants<'_> {
             }
             _ => {
                 let others = [SqlBool::Yes, SqlBool::No].into_iter();
-                others.chain(texts.map(|_| SqlBool::No)).chain(numbers.map(|_| SqlBool::No)).collect()
+                others
+                    .chain(texts.map(|_| SqlBool::No))
+                    .chain(numbers.map(|_| SqlBool::No))
+                    .collect()
             }
         }
     }

@@ -117,7 +117,11 @@ fn a_network_that_does_not_fit_its_images_is_refused() {
     assert_message("[8, 16]", "[8, 5000]", "model.channels: 5000: must be between 1 and 4096");
     assert_message("kernel = 5", "kernel = 5\nmicrobatch = 1000", "model.microbatch: 1000");
     let category = "features = [{ kind = \"category\", column = \"c\", values = [\"x\"] }, {";
-    assert_message("features = [{", category, "c is categorical, but pixel columns must be numeric");
+    assert_message(
+        "features = [{",
+        category,
+        "c is categorical, but pixel columns must be numeric",
+    );
 }
 
 #[test]
@@ -201,11 +205,7 @@ fn encoder_without_a_label_needs_valid_masking_settings() {
     let base = format!("masking = 0.15\nbase = \"{}\"", "0".repeat(64));
     assert_message("masking = 0.15", &base, "model.lora: is missing");
     let lora = "[model.lora]\nrank = 2\nalpha = 4.0\ntargets = [\"query\"]\n\n[training]";
-    assert_message(
-        "[training]",
-        lora,
-        "model.base: is missing: adapters need a base model",
-    );
+    assert_message("[training]", lora, "model.base: is missing: adapters need a base model");
     let both = MASKED_ENCODER_JOB.replace("[training]", lora);
     assert_error_for(
         &both,

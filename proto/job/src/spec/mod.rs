@@ -290,13 +290,16 @@ fn check_agencies(agencies: &[String], limit: usize) -> Result<(), SpecError> {
     let count = agencies.len();
     if count < 3 {
         let problem = format!(
-            "between 3 and {limit} agencies are supported, but the job lists {count}: in a sum of two contributions, one agency that colludes with \
-             the aggregator would see another's contribution; add {} more",
+            "between 3 and {limit} agencies are supported, but the job lists {count}: in a sum of two contributions, \
+             one agency that colludes with the aggregator would see another's contribution; add {} more",
             3 - count
         );
         errors.report("agencies", problem);
     } else if count > limit {
-        errors.report("agencies", format!("between 3 and {limit} agencies are supported, but the job lists {count}"));
+        errors.report(
+            "agencies",
+            format!("between 3 and {limit} agencies are supported, but the job lists {count}"),
+        );
     }
     let mut seen = std::collections::BTreeSet::new();
     for agency in agencies {

@@ -9,7 +9,8 @@ use super::{DataSpec, SpecError, TextSpec, TokenizerSpec, require};
 const MAX_COLUMNS: usize = 64;
 
 /// Error message for an unmatched brace.
-const UNMATCHED_BRACE: &str = "unmatched brace: write a column name in braces, as in {report}; double a literal brace";
+const UNMATCHED_BRACE: &str =
+    "unmatched brace: write a column name in braces, as in {report}; double a literal brace";
 
 /// A piece of a prompt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,7 +79,8 @@ impl TextSpec {
         let Some(prompt) = &self.prompt else {
             let Some(end) = &self.end else { return Ok(()) };
             let has_file = matches!(self.tokenizer, TokenizerSpec::File { .. });
-            let problem = "needs a text generation model and a tokenizer file if data.text.prompt is not set";
+            let problem =
+                "needs a text generation model and a tokenizer file if data.text.prompt is not set";
             require(
                 generates_text && (has_file || self.conversation.is_some()),
                 "data.text.end",
@@ -97,7 +99,8 @@ impl TextSpec {
             field,
             "the prompt and data.text.end may each have at most 8,192 bytes",
         )?;
-        let problem = "applies only to text generation models: remove the prompt if the texts have a label or masked tokens";
+        let problem = "applies only to text generation models: remove the prompt if the texts have a label or masked \
+            tokens";
         require(generates_text, field, problem)?;
         parse_prompt(prompt).map_err(|problem| SpecError::new(field, problem))?;
         require(
@@ -108,7 +111,11 @@ impl TextSpec {
         let person = data.person_column.as_deref();
         self.prompt_columns().try_for_each(|column| {
             // Compare names as table headers are compared.
-            require(fold(column) != fold(&self.column), field, "must not contain the answer column")?;
+            require(
+                fold(column) != fold(&self.column),
+                field,
+                "must not contain the answer column",
+            )?;
             require(Some(column) != person, field, "must not contain the person identifier column")
         })
     }

@@ -95,9 +95,14 @@ pub(crate) fn check_sha256(field: &str, text: &str) -> Result<(), SpecError> {
 
 impl TextSpec {
     pub(super) fn validate(&self, data: &DataSpec) -> Result<(), SpecError> {
-        let problem = "text and tabular features cannot be combined in one job: remove data.features";
+        let problem =
+            "text and tabular features cannot be combined in one job: remove data.features";
         require(data.features.is_empty(), "data.features", problem)?;
-        require(self.column != data.label.column, "data.text.column", "must differ from the label column")?;
+        require(
+            self.column != data.label.column,
+            "data.text.column",
+            "must differ from the label column",
+        )?;
         let problem =
             format!("{}: must be between {MIN_CONTEXT} and {MAX_CONTEXT} tokens", self.context);
         require((MIN_CONTEXT..=MAX_CONTEXT).contains(&self.context), "data.text.context", problem)?;
@@ -167,6 +172,10 @@ impl TokenizerSpec {
         let (count, limit) = (characters.chars().count(), MAX_VOCABULARY as usize);
         let problem = "characters must be distinct, and fewer than a million";
         require(distinct.len() == count && count < limit, field, problem)?;
-        require(distinct.contains(&'\n'), field, "must include a line feed, which marks the end of a text")
+        require(
+            distinct.contains(&'\n'),
+            field,
+            "must include a line feed, which marks the end of a text",
+        )
     }
 }

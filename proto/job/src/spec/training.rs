@@ -175,7 +175,11 @@ impl LocalSpec {
                 "must be finite and positive",
             ),
             ("momentum", (0.0..1.0).contains(&self.momentum), "must be in [0, 1)"),
-            ("momentum", momentum_fits_optimiser, "does not apply to the adam optimiser: remove this setting"),
+            (
+                "momentum",
+                momentum_fits_optimiser,
+                "does not apply to the adam optimiser: remove this setting",
+            ),
             ("decay", self.decay > 0.0 && self.decay <= 1.0, "must be in (0, 1]"),
             ("proximal", (0.0..=1e6).contains(&self.proximal), "must be between 0 and 1e6"),
         ] {

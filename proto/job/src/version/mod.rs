@@ -96,8 +96,8 @@ impl Version {
     /// The message shown while a job waits for an upgrade of software that predates [`Self::WITH_HEADROOM`], if a job
     /// [needs](Self::needs_headroom) that version. Such software would clamp the counts, which corrupts the model or
     /// its fairness verdict.
-    pub const LACKS_HEADROOM: &'static str = "the installed version cannot represent the counts of tables this large, and clamping them would corrupt the \
-     model or its fairness verdict";
+    pub const LACKS_HEADROOM: &'static str = "the installed version cannot represent the counts of tables this large, \
+        and clamping them would corrupt the model or its fairness verdict";
 
     /// `None` for a version that this software does not know.
     #[must_use]

@@ -37,8 +37,8 @@ pub(super) static ALL: &[Feature] = &[
         is_used_by: |spec| spec.data.bounds_from == BoundsFrom::Table,
         field: "data.bounds_from",
         name: "bounds that were read from a table",
-        outdated_message: "the installed version cannot warn of bounds that were read from a table; enter public bounds and values, \
-         and delete data.bounds_from, to continue without an update",
+        outdated_message: "the installed version cannot warn of bounds that were read from a table; enter public \
+            bounds and values, and delete data.bounds_from, to continue without an update",
     },
     Feature {
         is_used_by: |spec| spec.data.text.as_ref().is_some_and(|text| text.conversation.is_some()),

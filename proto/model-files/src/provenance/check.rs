@@ -207,7 +207,8 @@ impl ReleaseChecker<'_> {
         let matches = card.clone().with_lineage(lineage).origin == card.origin;
         self.require(matches, card::JSON, format!("has different terms of use than {LINEAGE}"));
         let may_release = card.fairness.as_ref().is_none_or(Fairness::may_release);
-        let problem = "the model did not pass its job's fairness gate, and the card records no waiver";
+        let problem =
+            "the model did not pass its job's fairness gate, and the card records no waiver";
         self.require(may_release, card::JSON, problem);
         let matches = card.silos.named.is_empty() == lineage.hides_agencies;
         let problem = format!("disagrees with {LINEAGE} on whether agencies are named");

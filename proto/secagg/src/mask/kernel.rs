@@ -26,14 +26,8 @@ pub enum Kernel {
 
 impl Kernel {
     /// All kernels, fastest first.
-    const ALL: [Self; 6] = [
-        Self::VaesAvx512,
-        Self::VaesAvx2,
-        Self::AesNi,
-        Self::Armv8Ce,
-        Self::AwsLc,
-        Self::Portable,
-    ];
+    const ALL: [Self; 6] =
+        [Self::VaesAvx512, Self::VaesAvx2, Self::AesNi, Self::Armv8Ce, Self::AwsLc, Self::Portable];
 
     /// Returns the kernel's name, for `--version`, logs and benchmarks.
     #[must_use]

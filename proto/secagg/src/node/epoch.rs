@@ -239,7 +239,8 @@ impl NodeEpochKem {
         };
         if reached < usize::from(min_nodes) {
             let what = format!(
-                "key agreement failed: keys are confirmed for only {reached} of the required {min_nodes} nodes; unconfirmed peers: {unconfirmed_peers}"
+                "key agreement failed: keys are confirmed for only {reached} of the required {min_nodes} nodes; \
+                 unconfirmed peers: {unconfirmed_peers}"
             );
             return Err(Fault::disputed(unconfirmed_peers.iter().next(), what));
         }
@@ -337,13 +338,17 @@ impl EpochSetup {
         let thresholds = &self.config.roster.thresholds;
         if thresholds.is_complete() {
             if !coins.is_empty() {
-                return Err(Fault::aggregator("sent graph randomness, which a complete graph does not use"));
+                return Err(Fault::aggregator(
+                    "sent graph randomness, which a complete graph does not use",
+                ));
             }
             let coin = Digest::ZERO;
             return Ok((Graph::new(thresholds, &coin), transcript(roll, &coin), coin));
         }
         if !coins.iter().map(|(node, _)| *node).eq(hellos.keys().copied()) {
-            return Err(Fault::aggregator("sent graph randomness for a set of nodes that differs from the epoch's members"));
+            return Err(Fault::aggregator(
+                "sent graph randomness for a set of nodes that differs from the epoch's members",
+            ));
         }
         for (node, coin) in coins {
             let commitment = coin_commitment(&self.context, *node, coin);

@@ -61,7 +61,10 @@ impl Attempt {
         if message.is_signed_by(&self.config.roster.aggregator) {
             return Ok(());
         }
-        Err(Fault::aggregator(format!("sent a message of type {} with a bad signature", M::SIGNED_KIND)))
+        Err(Fault::aggregator(format!(
+            "sent a message of type {} with a bad signature",
+            M::SIGNED_KIND
+        )))
     }
 
     /// This node's peers within a set.
@@ -81,7 +84,8 @@ impl Attempt {
     /// Validates a node set from the aggregator. It must be a subset of `outer`, include this node, have the attempt's
     /// minimum size, and contain at least `shamir_t` holders of this node's shares.
     fn check_set(&self, name: &str, set: &NodeSet, outer: &NodeSet) -> Result<(), Fault> {
-        let refuse = |what: String| Err(Fault::aggregator(format!("sent a set of {name} that {what}")));
+        let refuse =
+            |what: String| Err(Fault::aggregator(format!("sent a set of {name} that {what}")));
         let thresholds = &self.config.roster.thresholds;
         if !set.is_subset(outer) {
             return refuse(format!(

@@ -48,7 +48,8 @@ impl Acknowledged {
             // The aggregator lacks the pairwise keys that verify tags, so it may have relayed a signer's invalid tag in
             // good faith. Report a dispute instead of blaming the aggregator.
             let what = format!(
-                "no quorum on the manifest after excluding nodes {invalid_tag_signers}, whose acknowledgement tags are invalid: {what}"
+                "no quorum on the manifest after excluding nodes {invalid_tag_signers}, whose acknowledgement tags \
+                 are invalid: {what}"
             );
             Fault::disputed(invalid_tag_signers.iter().next(), what)
         })?;

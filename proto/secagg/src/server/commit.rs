@@ -201,7 +201,10 @@ impl Phase for Training {
         resolve_disputes(self.complaints.clone(), &core.present, corrupt)
             .into_iter()
             .map(|(node, against)| {
-                (node, format!("shares between it and node {against} were refused by their recipient"))
+                (
+                    node,
+                    format!("shares between it and node {against} were refused by their recipient"),
+                )
             })
             .collect()
     }

@@ -114,7 +114,10 @@ impl ServerEpoch {
             NodeMessage::EpochKem(kem) => self.on_kem(from, kem)?,
             NodeMessage::EpochDone(done) => self.on_done(from, done)?,
             other => {
-                return Err(Fault::node(from, format!("sent a message of type {} during key epoch setup", other.kind())));
+                return Err(Fault::node(
+                    from,
+                    format!("sent a message of type {} during key epoch setup", other.kind()),
+                ));
             }
         }
         let mut out = Vec::new();
@@ -230,7 +233,9 @@ impl ServerEpoch {
         let (hello_list, coins) = match &mut self.stage {
             Stage::Reveals { hello_list, coins } => (hello_list, coins),
             Stage::Hellos(_) => {
-                return refuse("revealed its graph randomness before it received the other nodes' commitments");
+                return refuse(
+                    "revealed its graph randomness before it received the other nodes' commitments",
+                );
             }
             _ => return Ok(()),
         };
@@ -293,7 +298,9 @@ impl ServerEpoch {
     fn on_done(&mut self, from: NodeIndex, done: EpochDone) -> Result<(), Fault> {
         let refuse = |what: &str| Err(Fault::node(from, what));
         let (facts, graph, recipients, dones) = match &mut self.stage {
-            Stage::Confirmations { facts, graph, recipients, dones } => (facts, graph, recipients, dones),
+            Stage::Confirmations { facts, graph, recipients, dones } => {
+                (facts, graph, recipients, dones)
+            }
             Stage::Complete(_) | Stage::Aborted => return Ok(()),
             _ => return refuse("confirmed its keys before the key exchange finished"),
         };

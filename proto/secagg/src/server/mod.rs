@@ -112,7 +112,11 @@ impl ServerRound {
         let mut out = Vec::new();
         let Stage::Running(stage) = &mut self.stage else { return Ok(out) };
         let Some(message_phase) = phase_of(message.kind()) else {
-            self.evict(from, format!("sent a message of type {} during a round", message.kind()), &mut out);
+            self.evict(
+                from,
+                format!("sent a message of type {} during a round", message.kind()),
+                &mut out,
+            );
             return Ok(out);
         };
         if message.kind() != Kind::MaskedChunk {
@@ -135,7 +139,11 @@ impl ServerRound {
             return Ok(out);
         }
         if message_phase > stage.phase() {
-            let why = format!("sent a message of type {} while the round was {}", message.kind(), stage.phase());
+            let why = format!(
+                "sent a message of type {} while the round was {}",
+                message.kind(),
+                stage.phase()
+            );
             self.evict(from, why, &mut out);
             return Ok(out);
         }

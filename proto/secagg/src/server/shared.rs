@@ -158,7 +158,10 @@ impl AttemptState {
     ) -> Result<(), Refusal> {
         match self.config.roster.member(from) {
             Some(key) if message.is_signed_by(key) => Ok(()),
-            _ => Err(format!("sent a message of type {} with a bad signature", M::SIGNED_KIND).into()),
+            _ => {
+                Err(format!("sent a message of type {} with a bad signature", M::SIGNED_KIND)
+                    .into())
+            }
         }
     }
 

@@ -86,7 +86,9 @@ impl Uploading {
     ) -> Result<(), Refusal> {
         core.verify_signature(from, done)?;
         if done.granted_hash != self.granted_hash {
-            return Err("masked its vector for a set of nodes that differs from the granted set".into());
+            return Err(
+                "masked its vector for a set of nodes that differs from the granted set".into()
+            );
         }
         let Some(upload) = self.partial.get(&from) else {
             return Err("reported a complete upload before it was its turn".into());

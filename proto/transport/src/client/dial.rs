@@ -91,7 +91,10 @@ async fn connect_to(address: SocketAddr) -> Result<TcpStream, (SocketAddr, io::E
 /// Combines the errors of all addresses.
 fn combine_errors(failures: &[(SocketAddr, io::Error)]) -> io::Error {
     if failures.is_empty() {
-        return io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to any address");
+        return io::Error::new(
+            io::ErrorKind::NotFound,
+            "the host name does not resolve to any address",
+        );
     }
     let refused = failures.iter().all(|(_, e)| e.kind() == io::ErrorKind::ConnectionRefused);
     let kind = if refused { io::ErrorKind::ConnectionRefused } else { io::ErrorKind::Other };

@@ -104,9 +104,12 @@ impl<S: AsyncRead + Unpin> MonitoredStream<S> {
             let limit = if has_pulse { with_pulse } else { limit_without_pulse };
             let time_left = limit.saturating_sub(self.last_received.elapsed());
             if time_left.is_zero() {
-                let text = format!("{}: no data received for {limit:?}", self.destination.authority);
+                let text =
+                    format!("{}: no data received for {limit:?}", self.destination.authority);
                 if self.liveness.silent_destination().as_ref() != Some(&self.destination) {
-                    tracing::warn!("{text}; the aggregator is unresponsive, or the connection is broken");
+                    tracing::warn!(
+                        "{text}; the aggregator is unresponsive, or the connection is broken"
+                    );
                     self.liveness.set_silent_destination(Some(self.destination.clone()));
                 }
                 return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, text));

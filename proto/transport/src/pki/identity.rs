@@ -48,7 +48,9 @@ pub enum IdentityError {
         expected: String,
     },
     /// The text is not a valid `URI:` or `DNS:` name.
-    #[error("{0:?} is not a valid subject alternative name: write URI:spiffe://... or DNS:host.example")]
+    #[error(
+        "{0:?} is not a valid subject alternative name: write URI:spiffe://... or DNS:host.example"
+    )]
     NameText(String),
     /// The URI does not identify the aggregator of this federation.
     #[error("the certificate is for {uri}, which is not the aggregator of {trust_domain}")]

@@ -21,7 +21,8 @@ pub struct Invitation {
 pub enum InvitationError {
     /// The text does not consist of an address followed by a token.
     #[error(
-        "the text is not an invitation: expected the aggregator's address on one line and a token on the next; the central team creates invitations with `aggregator invite`"
+        "the text is not an invitation: expected the aggregator's address on one line and a token on the next; the \
+         central team creates invitations with `aggregator invite`"
     )]
     Format,
     /// The token cannot be read.

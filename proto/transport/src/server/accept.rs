@@ -102,7 +102,10 @@ impl Acceptor {
             // One address must not occupy every handshake slot with idle connections.
             let limit = self.options.max_handshakes_per_address;
             let Some(address) = self.slots_by_address.try_acquire(&remote.ip(), limit) else {
-                self.log_refusal(remote, &format!("too many concurrent handshakes from this address (limit: {limit})"));
+                self.log_refusal(
+                    remote,
+                    &format!("too many concurrent handshakes from this address (limit: {limit})"),
+                );
                 continue;
             };
             let acceptor = self.clone();
@@ -178,8 +181,9 @@ impl Acceptor {
             PeerIdentity::Member(member) => {
                 let limit = self.options.max_connections_per_member;
                 let slot = self.slots_by_member.try_acquire(member, limit);
-                let slot =
-                    slot.ok_or_else(|| format!("{member} has reached its connection limit of {limit}"))?;
+                let slot = slot.ok_or_else(|| {
+                    format!("{member} has reached its connection limit of {limit}")
+                })?;
                 (&self.member_permits, Some(slot))
             }
         };

@@ -16,7 +16,7 @@ use tributary_data::records::{Records, Source};
 
 pub use analyses::add_planted_analyses;
 pub use pipeline::{FileCall, FilePipeline};
-pub use tasks::{Task, ReleaseInputs};
+pub use tasks::{ReleaseInputs, Task};
 
 use tributary_federation::error::SimulationError;
 

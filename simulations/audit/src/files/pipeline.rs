@@ -13,7 +13,7 @@ use tributary_training::ReferenceTrainer;
 
 use super::super::mechanism::{NodePipeline, Seed};
 use super::super::mutants::{Mutant, MutantPipeline};
-use super::tasks::{Task, ReleaseInputs};
+use super::tasks::{ReleaseInputs, Task};
 
 /// One agency's inputs to one release (the noisy sum of a query or of a round).
 pub struct FileCall<'a> {

@@ -173,7 +173,12 @@ fn query_task(name: &str, sql: &str, protects_persons: bool) -> Result<Task, Sim
     let spec = spec.map_err(SimulationError::settings)?;
     let plan = Plan::expected(&spec, &[DECLARED; AGENCIES.len()], false)
         .map_err(SimulationError::settings)?;
-    Task::new(name.to_owned(), protects_persons, plan.main().clone(), ReleaseInputs::Query(Box::new(query)))
+    Task::new(
+        name.to_owned(),
+        protects_persons,
+        plan.main().clone(),
+        ReleaseInputs::Query(Box::new(query)),
+    )
 }
 
 /// Runs a job without noise, and adds its evaluation and fairness rounds to `tasks`.
@@ -215,7 +220,8 @@ fn add_round_tasks(
         let kind = planned.operation;
         if kind.is_evaluation() || kind.compares_groups() {
             let name_prefix = if protects_persons { "person-" } else { "" };
-            let work = ReleaseInputs::Round { job: Box::new(job.clone()), state: Box::new(state.clone()) };
+            let work =
+                ReleaseInputs::Round { job: Box::new(job.clone()), state: Box::new(state.clone()) };
             let name = format!("{name_prefix}{}", kind.name());
             tasks.push(Task::new(name, protects_persons, planned.clone(), work)?);
         }

@@ -115,11 +115,13 @@ pub(crate) fn feature(
     check_leak(column, identifier, Context { keeps_leaks, ..context }, plan)?;
     report_missing_markers(column, is_numeric, plan);
     if is_numeric {
-        let evidence =
-            code_evidence(column, identifier, context).filter(|_| reading != ColumnOverride::Number);
+        let evidence = code_evidence(column, identifier, context)
+            .filter(|_| reading != ColumnOverride::Number);
         let Some(evidence) = evidence else { return Ok(numeric(column, context, plan)) };
         report_category(column, evidence, plan);
-    } else if reading == ColumnOverride::Automatic && context.threshold.coverage(column) < MIN_COVERAGE {
+    } else if reading == ColumnOverride::Automatic
+        && context.threshold.coverage(column) < MIN_COVERAGE
+    {
         let reason = format!("has hardly any value that occurs in at least {}", context.threshold);
         return Err(LeftOut::new(reason, true));
     } else if reading != ColumnOverride::Category

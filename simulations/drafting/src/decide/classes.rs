@@ -70,7 +70,8 @@ pub(crate) fn target(
         _ if names.len() > max => return Err(too_many()),
         _ if request.is_event => {
             return Err(format!(
-                "column {name:?} has {}, but with --duration the target must have two values. Specify the event value with --event; all other values are treated as censored",
+                "column {name:?} has {}, but with --duration the target must have two values. Specify the event value \
+                 with --event; all other values are treated as censored",
                 quote_values(values.iter().copied())
             ));
         }

@@ -74,8 +74,7 @@ impl Canaries {
         }
         if !job.training.personal.is_empty() {
             return Err(
-                "canaries: need one model shared by all agencies; remove training.personal"
-                    .into(),
+                "canaries: need one model shared by all agencies; remove training.personal".into(),
             );
         }
         let max_records = data.records_per_person() as usize;

@@ -125,12 +125,13 @@ impl Defence {
             return match (mode, local) {
                 (PrivacyMode::None, Some(_)) => Ok(()),
                 (PrivacyMode::None, None) => Err(
-                    "defence: \"bounded-norm\" applies only to a job with [training.local]: without that section, clip_norm \
-                     bounds one record's gradient, not an agency's update"
+                    "defence: \"bounded-norm\" applies only to a job with [training.local]: without that section, \
+                     clip_norm bounds one record's gradient, not an agency's update"
                         .into(),
                 ),
                 _ => Err(
-                    "defence: \"bounded-norm\" applies only to mode \"none\": noise makes an honest vector's norm exceed clip_norm"
+                    "defence: \"bounded-norm\" applies only to mode \"none\": noise makes an honest vector's norm \
+                     exceed clip_norm"
                         .into(),
                 ),
             };
@@ -146,7 +147,9 @@ impl Defence {
         // disjoint groups can both be large enough.
         if mode.is_private() {
             return Err(format!(
-                "defence: mode {:?} relies on the noise of more than half of all agencies in every unmasked sum, but a group has {} of {cohort_size} agencies: the privacy guarantee would not hold. Use mode \"none\", or no groups",
+                "defence: mode {:?} relies on the noise of more than half of all agencies in every unmasked sum, but \
+                 a group has {} of {cohort_size} agencies: the privacy guarantee would not hold. Use mode \"none\", \
+                 or no groups",
                 mode.name(),
                 cohort_size / groups
             ));

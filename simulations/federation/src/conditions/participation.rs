@@ -121,7 +121,8 @@ impl Participation {
         // A cohort smaller than `u_min` fails even without dropouts.
         let Some(tolerated_dropouts) = cohort_size.checked_sub(min_survivors) else {
             return Err(format!(
-                "participation.cohort: {cohort_size} agencies are selected, but mode {mode:?} needs at least {min_survivors} to unmask a sum: {advice}"
+                "participation.cohort: {cohort_size} agencies are selected, but mode {mode:?} needs at least \
+                 {min_survivors} to unmask a sum: {advice}"
             ));
         };
         let dropout_distribution =
@@ -233,7 +234,10 @@ mod tests {
         let error = with_cohort(None, 0.2).check(&job(100)).unwrap_err();
         assert!(error.contains("drop_out") && error.contains("fewer than 80"), "{error}");
         let error = with_cohort(Some(80), 0.1).check(&job(100)).unwrap_err();
-        assert!(error.contains("fewer than 80 of 80 agencies would be left in most rounds"), "{error}");
+        assert!(
+            error.contains("fewer than 80 of 80 agencies would be left in most rounds"),
+            "{error}"
+        );
         let mut tolerant_job = job(100);
         tolerant_job.secure_aggregation.dropout_fraction = 0.39;
         assert_eq!(with_cohort(None, 0.1).check(&tolerant_job), Ok(()));

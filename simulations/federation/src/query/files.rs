@@ -194,7 +194,9 @@ impl Tables {
 /// Returns a note if a column's values may be misinterpreted.
 fn remark(name: &str, profile: &Profile) -> Option<String> {
     if let Some(currencies) = profile.currencies() {
-        return Some(format!("{name} has amounts in {currencies}, so its sum and range cannot be computed"));
+        return Some(format!(
+            "{name} has amounts in {currencies}, so its sum and range cannot be computed"
+        ));
     }
     if let survey::Kind::Texts { values: Some(values), .. } = profile.kind()
         && let Some((one, other)) = case_variants(&values)

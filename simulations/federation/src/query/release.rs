@@ -33,7 +33,9 @@ pub(super) fn simulated_job(
     if agencies < 3 {
         let no_noise_option = if spec.analysis.is_some() { "--epsilon none" } else { "--noise 0" };
         return Err(settings_error(format!(
-            "too few agencies ({agencies}): in a sum over fewer than three, an agency that colludes with the aggregator would see another agency's contribution. {no_noise_option} gives the exact answer, with no privacy protection"
+            "too few agencies ({agencies}): in a sum over fewer than three, an agency that colludes with the \
+             aggregator would see another agency's contribution. {no_noise_option} gives the exact answer, with no \
+             privacy protection"
         )));
     }
     // Use generated names: the plan does not depend on names, and folder names may be invalid in a job.

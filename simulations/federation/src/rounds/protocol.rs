@@ -184,10 +184,14 @@ impl Federation {
         let sent = match self.coordinator.progress().phase {
             // Later rounds report progress through their log entries.
             _ if !self.round_millis.is_empty() => self.process_node_frames(&mut |_| {}),
-            JobPhase::Offering => self
-                .process_node_frames(&mut progress_reporter("agencies are checking the job", on_status)),
-            JobPhase::Keying => self
-                .process_node_frames(&mut progress_reporter("agencies are agreeing on keys", on_status)),
+            JobPhase::Offering => self.process_node_frames(&mut progress_reporter(
+                "agencies are checking the job",
+                on_status,
+            )),
+            JobPhase::Keying => self.process_node_frames(&mut progress_reporter(
+                "agencies are agreeing on keys",
+                on_status,
+            )),
             _ => self.process_node_frames(&mut progress_reporter(
                 "agencies are computing the first round",
                 on_status,

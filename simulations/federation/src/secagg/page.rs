@@ -61,8 +61,9 @@ impl Calculation {
     /// Returns the sections on what the aggregator can and cannot learn.
     fn guarantees(&self) -> [Section; 3] {
         let Self { nodes, u_min, corrupt: c, honest_survivors: h, .. } = *self;
-        let sum =
-            format!("one sum per round, over at least {u_min} agencies, even if the aggregator is malicious");
+        let sum = format!(
+            "one sum per round, over at least {u_min} agencies, even if the aggregator is malicious"
+        );
         let colluding = format!(
             "with up to {c} colluding agencies: that sum minus their own vectors, which is a sum over at least {h} \
              honest agencies"

@@ -112,7 +112,9 @@ impl Tables {
         let LabelValues::Classes(classes) = &spec.label.values else { return Ok(Vec::new()) };
         let absent = (0..).zip(classes).filter(|(class, _)| !present.contains(class));
         let absent = join_truncated(absent.map(|(_, name)| format!("{name:?}")), ", ");
-        let warning = format!("{column}: no row with {absent}, and the model cannot learn a class without rows");
+        let warning = format!(
+            "{column}: no row with {absent}, and the model cannot learn a class without rows"
+        );
         Ok(if absent.is_empty() { Vec::new() } else { vec![warning] })
     }
 
@@ -190,8 +192,8 @@ impl Tables {
             }
             if count > 0 {
                 warnings.push(format!(
-                    "{}: {:.0} % of {column} is below {min} or above {max} and is clamped to that bound; a code for missing \
-                     values belongs in the scenario, as in tables.missing = [\"-99\"]",
+                    "{}: {:.0} % of {column} is below {min} or above {max} and is clamped to that bound; a code for \
+                     missing values belongs in the scenario, as in tables.missing = [\"-99\"]",
                     join_truncated(agencies, ", "),
                     100.0 * count as f64 / cells as f64
                 ));
@@ -227,7 +229,9 @@ impl Tables {
         match self.distinct_values(data, column) {
             Ok(cells) => {
                 let cells = join_truncated(cells.iter().map(|cell| format!("{cell:?}")), ", ");
-                SimulationError::Data(format!("column {column:?}: {problem}; values found: {cells}"))
+                SimulationError::Data(format!(
+                    "column {column:?}: {problem}; values found: {cells}"
+                ))
             }
             Err(error) => error,
         }
@@ -305,7 +309,10 @@ mod tests {
         assert!(problem.ends_with("the job lists; values found: \"blue\", \"red\""), "{problem}");
         let classes = LabelSpec::classes("y", ["ja", "nein", "unklar"]);
         let warnings = check(classes, &["red", "blue"]).unwrap();
-        assert!(warnings[0].starts_with("y: no row with \"unklar\", and the model"), "{warnings:?}");
+        assert!(
+            warnings[0].starts_with("y: no row with \"unklar\", and the model"),
+            "{warnings:?}"
+        );
     }
 
     #[test]

@@ -191,9 +191,10 @@ mod tests {
 
     #[test]
     fn read_errors_name_the_file_and_line() {
-        for (text, expected) in
-            [("a,b\n1,2\n1\n", "line 3: the row has 1 cell(s), but the header has 2"), ("", "the table is empty")]
-        {
+        for (text, expected) in [
+            ("a,b\n1,2\n1\n", "line 3: the row has 1 cell(s), but the header has 2"),
+            ("", "the table is empty"),
+        ] {
             let error = copy_as_csv(text).unwrap_err().to_string();
             assert!(error.contains("table.csv") && error.contains(expected), "{error}");
         }

@@ -19,8 +19,10 @@ pub(super) fn write(
 ) -> Result<(), SimulationError> {
     let family = model.model.family();
     let Some(trees) = family.forest() else {
-        let problem =
-            format!("the model family is {:?}, but only trees can be exported to XGBoost", family.name());
+        let problem = format!(
+            "the model family is {:?}, but only trees can be exported to XGBoost",
+            family.name()
+        );
         return Err(SimulationError::results(source, problem));
     };
     let bytes = fs::read(source).map_err(SimulationError::io(source))?;

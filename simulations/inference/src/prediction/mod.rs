@@ -97,14 +97,14 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
         return Err(refuse("is a language model: it predicts no label".to_owned()));
     }
     if !inputs && model.data.targets_are_features() {
-        let problem =
-            "the model predicts feature values and has no label: run its network in Python, with `tributary.load`";
+        let problem = "the model predicts feature values and has no label: run its network in Python, with `tributary.load`";
         return Err(refuse(problem.to_owned()));
     }
     if !inputs && !model.personal.is_empty() && model.agency.is_none() {
         let names = model.personal.join(", ");
         return Err(refuse(format!(
-            "lacks the personalised parameters {names}, which stay at each agency: use an agency's personalised model (`agency-node model export`)"
+            "lacks the personalised parameters {names}, which stay at each agency: use an agency's personalised model \
+             (`agency-node model export`)"
         )));
     }
     let model_folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());

@@ -9,7 +9,9 @@ use tributary_federation::tables::user_tables::{NumberColumns, TableFormat};
 use tributary_job::spec::{DataSpec, LabelSpec};
 use tributary_results::summary::{self, Summary};
 
-use super::labelled::{RetainedColumns, LABEL, LabelledTable, PLACEHOLDER_LABEL, TableObservations};
+use super::labelled::{
+    LABEL, LabelledTable, PLACEHOLDER_LABEL, RetainedColumns, TableObservations,
+};
 
 /// The parsed dataset, with the observations made while reading it.
 pub(super) struct Rows {
@@ -78,8 +80,10 @@ fn load(
     let observed = table.into_observations();
     let dropped_rows = observed.rows.saturating_sub(data.len() + observed.without_text.len());
     if dropped_rows > 0 {
-        let problem =
-            format!("{}: the text is empty in {dropped_rows} of the rows: remove those rows", path.display());
+        let problem = format!(
+            "{}: the text is empty in {dropped_rows} of the rows: remove those rows",
+            path.display()
+        );
         return Err(SimulationError::Data(problem));
     }
     if let Some((line, column)) = observed.bad_exposure.zip(exposure) {

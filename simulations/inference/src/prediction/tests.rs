@@ -282,7 +282,12 @@ fn invalid_tables_and_incomplete_models_are_rejected() {
     assert!(cell.contains("rows.csv: line 3") && cell.contains("\"age\""), "{cell}");
     let personal = vec!["layers.1.weight".to_owned(), "layers.1.bias".to_owned()];
     let shared = refused(&ModelDescription { personal, ..example_model() }, ROWS);
-    assert!(shared.contains("lacks the personalised parameters layers.1.weight, layers.1.bias, which stay"), "{shared}");
+    assert!(
+        shared.contains(
+            "lacks the personalised parameters layers.1.weight, layers.1.bias, which stay"
+        ),
+        "{shared}"
+    );
 }
 
 #[test]

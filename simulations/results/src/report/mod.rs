@@ -5,11 +5,11 @@
 mod charts;
 mod effects;
 mod evaluations;
+mod participation_chart;
 mod privacy;
 mod sections;
 mod sentences;
 mod statement;
-mod participation_chart;
 
 use std::path::Path;
 

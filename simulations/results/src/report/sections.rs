@@ -6,8 +6,8 @@ use tributary_render::Column::{Number, Text};
 use tributary_render::{facts, table};
 
 use super::charts;
-use super::sentences::{format_gain, format_thousands, headline, privacy_unit, result};
 use super::participation_chart::{self, Presence, presence_spans};
+use super::sentences::{format_gain, format_thousands, headline, privacy_unit, result};
 use crate::summary::Summary;
 
 /// Renders the title and the summary of the result.

@@ -78,9 +78,8 @@ fn has_higher_loss(summary: &Summary, other: f64) -> bool {
 /// prediction. It is empty without calibration results.
 fn losses(summary: &Summary) -> String {
     let Some(found) = &summary.calibration else { return String::new() };
-    let pooled = summary
-        .pooled_test_log_loss
-        .map(|loss| format!("{loss:.3} with pooled data and "));
+    let pooled =
+        summary.pooled_test_log_loss.map(|loss| format!("{loss:.3} with pooled data and "));
     format!(
         " Its {} is {:.3}, against {}{:.3} for a constant prediction.",
         summary.loss_name(),
@@ -189,9 +188,14 @@ mod tests {
         let classes = Summary { test_auc: None, ..example() };
         assert!(result(&classes).contains("an accuracy of 0.700"));
         let numbers = result(&regression_example());
-        assert!(numbers.contains("reaches a mean squared error of 0.500: 0.100 above a model trained on pooled"));
+        assert!(numbers.contains(
+            "reaches a mean squared error of 0.500: 0.100 above a model trained on pooled"
+        ));
         assert!(numbers.contains("and 0.200 below the best single-agency model (a)"), "{numbers}");
-        assert!(headline(&regression_example()).contains("together. It beats every single-agency model"));
+        assert!(
+            headline(&regression_example())
+                .contains("together. It beats every single-agency model")
+        );
         let non_private = Summary { epsilon: None, ..example() };
         assert!(headline(&non_private).contains("no differential privacy"));
     }

@@ -211,7 +211,10 @@ mod tests {
         let put = |text: &str| written.put(&Contents::from([("a.csv".to_owned(), text.into())]));
         fs::write(&path, "mine").unwrap();
         let error = put("1").unwrap_err().to_string();
-        assert!(error.contains("a.csv: was not written by Tributary") && error.contains("--out"), "{error}");
+        assert!(
+            error.contains("a.csv: was not written by Tributary") && error.contains("--out"),
+            "{error}"
+        );
         assert_eq!(fs::read_to_string(&path).unwrap(), "mine");
         fs::remove_file(&path).unwrap();
         put("1").unwrap();

@@ -55,7 +55,10 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     verdict.findings.extend(checked.findings.iter().map(Finding::to_string));
     // The signature file is not one of the signed files.
     let count = files.len().saturating_sub(1);
-    verdict.record_check("files", format!("{count}, all unchanged since signing and from the same job"));
+    verdict.record_check(
+        "files",
+        format!("{count}, all unchanged since signing and from the same job"),
+    );
     if let Some(at) = &checked.released_at {
         let text =
             "according to the release itself; only a newer release shows later withdrawals of data";

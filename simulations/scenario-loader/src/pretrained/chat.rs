@@ -36,8 +36,8 @@ const OPTIONAL_ORDERS: [(&[ChatRole], &[usize]); 5] = [
 ];
 
 /// The error for a model without a chat template.
-const NO_TEMPLATE: &str = "the base model has no chat template: choose an instruction-tuned model, or put a chat_template.jinja \
-                           into a folder with the model's files";
+const NO_TEMPLATE: &str = "the base model has no chat template: choose an instruction-tuned model, or put a \
+    chat_template.jinja into a folder with the model's files";
 
 /// Completes the section `data.text` of a job that has `messages` or `chat`.
 pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {

@@ -36,7 +36,9 @@ pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
     {
         match config.get(field).and_then(Json::as_str) {
             Some(found) if found != supported => {
-                return Err(format!("the base model's {field} is {found:?}; supported: {supported:?}"));
+                return Err(format!(
+                    "the base model's {field} is {found:?}; supported: {supported:?}"
+                ));
             }
             _ => {}
         }

@@ -220,7 +220,8 @@ fn complete(
             // Do not add the end token to a pinned job, but warn instead, because the job must be simulated exactly as
             // it would be submitted.
             Some(end) if is_pinned => on_note(&format!(
-                "the base model ends texts with {end}, but this job trains it to end with another token: add end = {end:?} to [data.text]"
+                "the base model ends texts with {end}, but this job trains it to end with another token: add end = \
+                 {end:?} to [data.text]"
             )),
             Some(end) => _ = text.insert("end".into(), end.into()),
             None => {}

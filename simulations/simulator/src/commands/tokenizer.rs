@@ -12,7 +12,8 @@ pub fn run(args: &Options) -> Result<()> {
     let LearnedTokenizer { spec, bytes, tokens, excerpt } = tokenizer::run(args, &on_progress)?;
     spinner.finish_and_clear();
     println!(
-        "the model generated {bytes} bytes, which the new tokenizer encodes as {tokens} tokens; for example:\n\n  {excerpt}\n"
+        "the model generated {bytes} bytes, which the new tokenizer encodes as {tokens} tokens; for example:\n\n  \
+         {excerpt}\n"
     );
     println!("{}", job_snippet(&spec, &args.out));
     Ok(())

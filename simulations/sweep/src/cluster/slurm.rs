@@ -100,7 +100,8 @@ fn render_script(sweep: &Submission<'_>, program: &Path) -> Result<String, Simul
     if let Some(line) =
         lines.iter().find(|line| !line.starts_with('-') || !line.chars().all(is_safe))
     {
-        let problem = "an sbatch option must be one word without quotes; add any other option to the generated script by hand";
+        let problem = "an sbatch option must be one word without quotes; add any other option to the generated script \
+            by hand";
         return Err(SimulationError::Settings(format!("{line:?}: {problem}")));
     }
     let options: String = lines.iter().map(|line| format!("#SBATCH {line}\n")).collect();

@@ -80,7 +80,8 @@ impl Sweep {
             Experiment::from_table(keys).map_err(|problem| scenario_error(&path, &problem))?;
         normalise_spelling(&mut scenario);
         let job = scenario.get("job").and_then(Value::as_str);
-        let job = job.ok_or_else(|| scenario_error(&path, "job: must be the path of a job file"))?;
+        let job =
+            job.ok_or_else(|| scenario_error(&path, "job: must be the path of a job file"))?;
         let file = path.parent().unwrap_or(Path::new(".")).join(job);
         let mut job = load_job(&file)?;
         experiment.not_given = omitted_privacy_keys(&parse_toml(&file, &read_text(&file)?)?);

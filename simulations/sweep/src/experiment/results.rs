@@ -247,7 +247,9 @@ pub const FIGURES: [Figure; 10] = [
     ("bits", "bits per token", 1.0, 3, |run| run.bits),
     ("backdoor_success", "backdoor success, %", 100.0, 1, |run| run.backdoor_success),
     ("offset_auc", "AUC with per-agency offsets", 1.0, 3, |run| Some(run.with_offsets?.auc)),
-    ("offset_accuracy", "accuracy with per-agency offsets, %", 100.0, 1, |r| Some(r.with_offsets?.accuracy)),
+    ("offset_accuracy", "accuracy with per-agency offsets, %", 100.0, 1, |r| {
+        Some(r.with_offsets?.accuracy)
+    }),
     ("own_auc", "AUC within an agency", 1.0, 3, |run| Some(run.quality?.own_auc)),
 ];
 

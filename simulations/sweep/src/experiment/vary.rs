@@ -123,7 +123,8 @@ pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<JobSpec, Strin
         // An integer `agencies = N` selects the first N agencies of the job.
         let names = job.get("agencies").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
         let first = usize::try_from(*count).ok().and_then(|count| names.get(..count));
-        let problem = || format!("vary: {count} agencies requested, but the job lists only {}", names.len());
+        let problem =
+            || format!("vary: {count} agencies requested, but the job lists only {}", names.len());
         let first = first.ok_or_else(problem)?.to_vec();
         overrides.insert("agencies".to_owned(), Value::Array(first));
     }

@@ -11,7 +11,7 @@ mod vectors;
 use std::collections::BTreeSet;
 
 use rand_core::CryptoRng;
-use tributary_job::query::{Column, Grid, Key, Measure, QuerySpec, TableLayout, Tally, SqlBool};
+use tributary_job::query::{Column, Grid, Key, Measure, QuerySpec, SqlBool, TableLayout, Tally};
 
 pub(super) use self::by_code::Columns;
 pub(super) use self::vectors::{BatchAccumulator, BatchMatches};

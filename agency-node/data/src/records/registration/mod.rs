@@ -33,7 +33,8 @@ pub enum RegistrationError {
     Data(#[from] DataError),
     /// The table's format cannot be inferred unambiguously.
     #[error(
-        "the table's format has to be declared, because otherwise a single row or person could determine how all other rows are parsed:\n\
+        "the table's format has to be declared, because otherwise a single row or person could determine how all \
+         other rows are parsed:\n\
          {problems}Check the settings below, add them to the mapping, and pass the mapping with --mapping FILE:\n\n\
          {lines}"
     )]
@@ -222,7 +223,8 @@ fn infer_quoting(
         );
     } else if let (Some(escape), Some(literal)) = (quotes.backslash, quotes.literal_backslash) {
         missing_settings.add_file_key(
-            format!("a backslash escapes a quotation mark in line {escape}, but seems to be a literal character in line {literal}"),
+            format!("a backslash escapes a quotation mark in line {escape}, but seems to be a literal character in \
+                line {literal}"),
             "quoting = \"backslash\"  # or \"standard\"".to_owned(),
         );
     } else if dialect.text_rule.is_some_and(|rule| rule.quoted)

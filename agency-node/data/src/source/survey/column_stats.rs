@@ -33,7 +33,8 @@ impl ColumnStats {
     /// Records a text; `missing` are the texts that mean a missing value.
     pub(super) fn add(&mut self, text: &[u8], missing: &[String]) {
         let class = Class::from_text(text);
-        let is_plain_number = matches!(class, Class::ShortInteger | Class::NoDecimalMark | Class::Point);
+        let is_plain_number =
+            matches!(class, Class::ShortInteger | Class::NoDecimalMark | Class::Point);
         // Dashes and spreadsheet errors (#NV, #DIV/0!) are placeholders for missing values.
         let is_placeholder = || text.starts_with(b"#") || text.iter().all(u8::is_ascii_punctuation);
         let is_missing_value_code = || missing.iter().any(|code| code.as_bytes() == text);
@@ -117,8 +118,8 @@ impl ColumnStats {
     ) -> Option<String> {
         let is_default = inferred == Inferred::Numbers(None) && self.counts.points() == 0;
         (is_default && self.counts[Class::AmbiguousPoint] > 0 && file.has_commas()).then(|| {
-            "1.234 is read as a decimal number, although other columns have decimal commas. If the point is a thousands separator, set \
-             decimal = \",\" for this column"
+            "1.234 is read as a decimal number, although other columns have decimal commas. If the point is a \
+             thousands separator, set decimal = \",\" for this column"
                 .to_owned()
         })
     }

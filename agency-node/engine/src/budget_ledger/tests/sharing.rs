@@ -72,7 +72,9 @@ fn privacy_unit_mismatch_is_rejected_and_names_both_units() {
         assert_eq!(result.is_ok(), fits, "{job} for {registered}");
         if let Err(error) = result {
             let text = error.to_string();
-            for phrase in [format!("privacy unit is the {registered}"), format!("this job's is the {job}:")] {
+            for phrase in
+                [format!("privacy unit is the {registered}"), format!("this job's is the {job}:")]
+            {
                 assert!(text.contains(&phrase), "{text}");
             }
         }

@@ -268,7 +268,10 @@ mod tests {
         assert!(columns(&(text.clone() + repair)).contains("training leaves some records out"));
         let repair_without_fairness =
             text.split("\n[fairness]").next().unwrap().to_owned() + repair;
-        assert!(columns(&repair_without_fairness).contains("sex (read to assign records to groups: f, m"));
+        assert!(
+            columns(&repair_without_fairness)
+                .contains("sex (read to assign records to groups: f, m")
+        );
     }
 
     #[test]

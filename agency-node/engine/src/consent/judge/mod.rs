@@ -229,7 +229,9 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
                     dataset_version,
                 });
             }
-            Err(ApprovalLapse::Invalid(problem)) => fallback_verdict = Some(Verdict::Pending(problem)),
+            Err(ApprovalLapse::Invalid(problem)) => {
+                fallback_verdict = Some(Verdict::Pending(problem))
+            }
             Err(ApprovalLapse::Unreadable { why: problem, .. }) => {
                 fallback_verdict = Some(Verdict::Unreadable(problem))
             }

@@ -229,7 +229,11 @@ fn approval_expires_and_its_duration_is_limited() {
         fixture.pending_reason()
     );
     fixture.now = parse_time("2026-03-01T10:00:00Z");
-    assert!(fixture.pending_reason().contains("dated in the future"), "{}", fixture.pending_reason());
+    assert!(
+        fixture.pending_reason().contains("dated in the future"),
+        "{}",
+        fixture.pending_reason()
+    );
     let mut fixture = approved_fixture();
     fixture.rules.max_days = 6;
     assert!(
@@ -571,10 +575,9 @@ fn two_person_rule_needs_two_distinct_valid_approvals() {
     assert_eq!(describe_basis(&fixture), "approved by jane and joe until 2026-03-02T00:00:00Z");
     fixture.now = parse_time("2026-03-02T00:00:00Z");
     let pending_reason = fixture.pending_reason();
-    assert!(
-        pending_reason
-            .starts_with("approved by jane, but the policy requires 2 approvers: awaiting approval by joe")
-    );
+    assert!(pending_reason.starts_with(
+        "approved by jane, but the policy requires 2 approvers: awaiting approval by joe"
+    ));
     assert!(pending_reason.contains("the approval by joe expired"), "{pending_reason}");
 
     let mut single_approver = approved_fixture();

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use time::{Duration, OffsetDateTime};
-use tributary_job::catalogue::{DatasetCard, TermsMatch, Study, Terms, fit};
+use tributary_job::catalogue::{DatasetCard, Study, Terms, TermsMatch, fit};
 
 use super::approval_set::{ApprovalSet, ApprovalSummary};
 use super::columns::{CardLookup, ColumnCheck};
@@ -212,7 +212,8 @@ pub(super) fn check_access(
     };
     let short_hash = hash.get(..12).unwrap_or(hash);
     let study = consent.studies.get(hash).ok_or_else(|| {
-        let reason = "is unknown to this node: the aggregator has not offered it, or it ended long ago";
+        let reason =
+            "is unknown to this node: the aggregator has not offered it, or it ended long ago";
         Verdict::NotCovered(format!("the job's study {short_hash} {reason}"))
     })?;
     let not_covered =

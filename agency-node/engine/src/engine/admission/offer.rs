@@ -410,9 +410,9 @@ impl Engine {
                 yearly.min_epsilon
             ))),
             Some(yearly) => Err(budget_spent(format!(
-                "dataset {dataset}: this job would bring the total for the last 365 days to epsilon {:.3} (delta {:e}), but the policy \
-                 allows {yearly_limit} a year: {:.3} is spent or reserved in that period. The job fits again when \
-                 older charges are a year old",
+                "dataset {dataset}: this job would bring the total for the last 365 days to epsilon {:.3} (delta \
+                 {:e}), but the policy allows {yearly_limit} a year: {:.3} is spent or reserved in that period. The \
+                 job fits again when older charges are a year old",
                 yearly.committed_with_job, yearly.delta, yearly.committed
             ))),
             None => Ok(()),
@@ -452,7 +452,10 @@ impl Engine {
             );
         }
         if slot == Slot::Training && !self.unresumable_jobs.is_empty() {
-            return refuse(RefusalCode::Busy, "an earlier job is waiting for the agency's operator");
+            return refuse(
+                RefusalCode::Busy,
+                "an earlier job is waiting for the agency's operator",
+            );
         }
         // A finished job never runs again.
         if self.ledger.is_closed(&hex::encode(hash)) {
@@ -475,7 +478,9 @@ impl Engine {
         let text = std::str::from_utf8(&offer.manifest).map_err(|e| bad_manifest(e.to_string()))?;
         let job = Job::from_canonical(text).map_err(|e| bad_manifest(e.to_string()))?;
         if job.roster().aggregator != self.setup.aggregator {
-            return Err(bad_manifest("the manifest names an aggregator key other than the pinned one".into()));
+            return Err(bad_manifest(
+                "the manifest names an aggregator key other than the pinned one".into(),
+            ));
         }
         if job.manifest().is_simulated() && !self.setup.simulated {
             return Err(bad_manifest(

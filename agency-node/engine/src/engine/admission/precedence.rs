@@ -106,8 +106,10 @@ impl Engine {
             out.push(Output::Persist(StateChange::Preempted { entry, job: job_hash.clone() }));
             let code = RefusalCode::Busy.to_string();
             out.push(Output::Audit(Event::JobPaused { job: job_hash, code, why }));
-            let busy =
-                Refusal::new(RefusalCode::Busy, format!("occupied by job {}", public_job_name(older)));
+            let busy = Refusal::new(
+                RefusalCode::Busy,
+                format!("occupied by job {}", public_job_name(older)),
+            );
             out.push(reply(*hash, Deferral::from(busy).to_job_decision()));
         }
     }

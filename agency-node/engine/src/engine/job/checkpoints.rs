@@ -85,8 +85,8 @@ impl CheckpointHistory {
             "a log whose length is only"
         };
         Some(format!(
-            "the aggregator signed a job log of {length} entries ending in {}, but has now signed {conflict_kind} {}, ending in \
-             {}: the log was rewritten or restored from a backup. Keep both checkpoints (`agency-node job \
+            "the aggregator signed a job log of {length} entries ending in {}, but has now signed {conflict_kind} {}, \
+             ending in {}: the log was rewritten or restored from a backup. Keep both checkpoints (`agency-node job \
              checkpoints`) and ask the central team",
             hex::encode(head),
             checkpoint.length,

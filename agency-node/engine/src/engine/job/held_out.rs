@@ -58,8 +58,8 @@ impl ActiveJob {
             return Ok(());
         }
         let local = format!(
-            "the dataset {} has changed since the job started. The job's privacy cost assumes that no record \
-             is held out in one round and trained on in another, so the job cannot continue at this node. The other agencies \
+            "the dataset {} has changed since the job started. The job's privacy cost assumes that no record is held \
+             out in one round and trained on in another, so the job cannot continue at this node. The other agencies \
              continue if enough remain; a new job reads the dataset as it is now",
             self.manifest().spec.dataset
         );
@@ -77,7 +77,8 @@ impl ActiveJob {
             return deferral;
         }
         let local = format!(
-            "{}. This job can only continue with the dataset that it began with: restore that version to make the approval valid again. If the changed dataset is approved, the job ends at this node",
+            "{}. This job can only continue with the dataset that it began with: restore that version to make the \
+             approval valid again. If the changed dataset is approved, the job ends at this node",
             deferral.local
         );
         Deferral { local, ..deferral }

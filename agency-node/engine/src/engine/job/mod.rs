@@ -28,7 +28,7 @@ use self::transfer::Transfer;
 use super::input::JobInput;
 use super::{DatasetSource, EngineSetup, Output, Secret, StoredJob, TrainerHandle, report};
 use crate::budget_ledger::{JobCost, ProtectedUnit};
-use crate::engine::admission::deferral::{Deferral, BlockingConditions};
+use crate::engine::admission::deferral::{BlockingConditions, Deferral};
 use crate::engine::error::{RestoreError, TransferError};
 use crate::policy::Refusal;
 
@@ -302,8 +302,9 @@ pub(super) fn resolve_participation<'a>(
 ) -> Result<(NodeIndex, &'a DatasetSource), Refusal> {
     let (manifest, spec) = (job.manifest(), job.spec());
     let not_in_roster = |text: &str| Refusal::new(RefusalCode::NotInRoster, text);
-    let own_index =
-        manifest.index_of(&setup.agency).ok_or_else(|| not_in_roster("this agency is not listed in the job's roster"))?;
+    let own_index = manifest
+        .index_of(&setup.agency)
+        .ok_or_else(|| not_in_roster("this agency is not listed in the job's roster"))?;
     if job.roster().members.get(usize::from(own_index)) != Some(&setup.identity.verifying_key()) {
         return Err(not_in_roster("the job's roster lists this agency with another signing key"));
     }

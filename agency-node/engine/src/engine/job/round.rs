@@ -164,7 +164,10 @@ impl ActiveJob {
         let config = self.config(setup)?.with_min_survivors(operation.min_survivors());
         let max_attempts = self.plan().max_attempts;
         let mut rng = (setup.randomness)().map_err(|e| {
-            AttemptFailure(ReportCode::TrainingFailed, format!("the random number generator failed: {e}"))
+            AttemptFailure(
+                ReportCode::TrainingFailed,
+                format!("the random number generator failed: {e}"),
+            )
         })?;
         let Some(keys) = &mut self.keys.ready else {
             return Err(AttemptFailure(
@@ -552,7 +555,8 @@ impl ActiveJob {
             .apply(&self.state, &signed_sum, summands)
             .map_err(|e| AttemptFailure(ReportCode::StateMismatch, e.to_string()))?;
         if !next_state.is_finite() {
-            let text = "the model's parameters are no longer finite; lower the learning rate".to_owned();
+            let text =
+                "the model's parameters are no longer finite; lower the learning rate".to_owned();
             return Err(AttemptFailure(ReportCode::NonFinite, text));
         }
         let hash = next_state.hash(&self.job.hash());

@@ -67,9 +67,8 @@ impl Engine {
             Err(refusal) => {
                 job.obstacles.unreadable =
                     Some(UnreadableVersion { version, retry_delay, retry_at: None });
-                let problem = format!(
-                    "the dataset {dataset} has changed and cannot be reloaded: {refusal}"
-                );
+                let problem =
+                    format!("the dataset {dataset} has changed and cannot be reloaded: {refusal}");
                 let minutes = retry_delay.whole_minutes();
                 out.push(Output::Note(format!("{problem}; retrying in {minutes} min")));
                 let local = format!(

@@ -57,7 +57,10 @@ fn job_ends_if_its_pinned_table_differs_after_a_restart() {
         assert_eq!(federation.engines[0].job().is_some(), expected.is_none());
         if expected.is_some() {
             let message = job_outcomes(&federation).remove(0);
-            assert!(message.contains("the dataset d has changed since the job started"), "{message}");
+            assert!(
+                message.contains("the dataset d has changed since the job started"),
+                "{message}"
+            );
             assert_eq!(
                 refusal_of_new_offer(&mut federation),
                 Some(RefusalCode::Unsupported),
@@ -109,7 +112,10 @@ fn an_approval_of_another_table_ends_the_job() {
         let sent = fixture.federation.reconsider(0);
         assert!(matches!(&sent[..], [FromNode::JobReply(_)]), "{sent:?}");
         let message = fixture.federation.notes.last().unwrap();
-        assert!(message.contains("If the changed dataset is approved, the job ends at this node"), "{message}");
+        assert!(
+            message.contains("If the changed dataset is approved, the job ends at this node"),
+            "{message}"
+        );
         fixture
     };
     let answer = |fixture: &mut ConsentFixture| match &fixture.federation.reconsider(0)[..] {

@@ -102,7 +102,10 @@ fn frame_sent_under_another_jobs_hash_is_rejected() {
 fn job_beyond_the_slot_limit_is_busy_until_another_ends() {
     let (mut federation, [first, _]) = with_two_jobs();
     switch_to_new_job(&mut federation, "02");
-    assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "occupied by job toy and toy".into()));
+    assert_eq!(
+        refusal(federation.answer(0)),
+        (RefusalCode::Busy, "occupied by job toy and toy".into())
+    );
     send_job_end(&mut federation, &first);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
     assert_eq!(Policy::parse(EXAMPLE).unwrap().max_training_jobs, 2);

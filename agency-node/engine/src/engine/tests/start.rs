@@ -197,8 +197,9 @@ fn policy_size_limits_apply_to_the_predecessor_job() {
     };
     assert_eq!(code, RefusalCode::PolicyOperation);
     assert!(
-        text.to_string()
-            .contains("the job to continue from: the job has 201 rounds; the policy allows at most 100"),
+        text.to_string().contains(
+            "the job to continue from: the job has 201 rounds; the policy allows at most 100"
+        ),
         "{text}"
     );
 }

@@ -168,7 +168,8 @@ fn false_completion_claim_by_the_aggregator_is_detected() {
     let end = certified.job_end_frame(&federation);
     federation.deliver_frame(0, end);
     assert!(
-        job_outcomes(&federation)[0].contains("although the aggregator reports the job as completed"),
+        job_outcomes(&federation)[0]
+            .contains("although the aggregator reports the job as completed"),
         "{:?}",
         job_outcomes(&federation)
     );

@@ -26,8 +26,10 @@ pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
             lines => {
                 let query_section =
                     lines.iter().fold(Section::new("Requested query"), Section::paragraph);
-                query_section
-                    .paragraph(format!("The query needs about {} MiB of memory.", brief.work.memory_mib))
+                query_section.paragraph(format!(
+                    "The query needs about {} MiB of memory.",
+                    brief.work.memory_mib
+                ))
             }
         },
         data_section(&brief.data),
@@ -73,13 +75,14 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
     let mut lines = vec![format!("{}, {} parameters", work.model, work.parameters)];
     if !work.personal.is_empty() {
         lines.push(format!(
-            "the personalised layers {} are trained on this agency's records alone and never leave this node; they are kept \
-             after the job, for `agency-node model export`",
+            "the personalised layers {} are trained on this agency's records alone and never leave this node; they \
+             are kept after the job, for `agency-node model export`",
             work.personal.join(", ")
         ));
     }
     lines.extend(work.from_job.as_ref().map(|other| {
-        format!("training continues from the model of job {other}; that job's privacy loss on the same records adds to this job's")
+        format!("training continues from the model of job {other}; that job's privacy loss on the same records adds \
+            to this job's")
     }));
     let statistics_prefix = if work.statistics { "one round of statistics, then " } else { "" };
     let rounds = format!("{statistics_prefix}{} rounds of training", work.training_rounds);

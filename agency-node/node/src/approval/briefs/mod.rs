@@ -44,8 +44,9 @@ fn approvals_section(
         1 => Some("one more approval is needed".to_owned()),
         missing => Some(format!("{missing} more approvals are needed")),
     };
-    let missing = missing
-        .map(|more| format!("{valid} of {required_approvals} required data stewards have approved: {more}"));
+    let missing = missing.map(|more| {
+        format!("{valid} of {required_approvals} required data stewards have approved: {more}")
+    });
     let undecided = approvals.is_empty().then(|| "no decision has been made yet".to_owned());
     let section = Section::new("Approvals");
     match refusal {

@@ -8,7 +8,10 @@ use crate::consent::Requester;
 /// them.
 pub(super) fn describe(section: Section, requester: Option<&Requester>) -> Section {
     let Some(requester) = requester else {
-        return section.paragraph("The aggregator's software has sent no full name or address: ask the central team who the requester is.");
+        return section.paragraph(
+            "The aggregator's software has sent no full name or address: ask the central team \
+            who the requester is.",
+        );
     };
     if requester.details.is_empty() {
         return section.paragraph(format!(

@@ -102,7 +102,9 @@ impl PlanArgs {
             accounts.map(|(name, account)| request.forecast(name, account)).collect();
         if forecasts.is_empty() {
             match &self.dataset {
-                Some(name) => bail!("no dataset {name}; `agency-node dataset list` lists the registered datasets"),
+                Some(name) => bail!(
+                    "no dataset {name}; `agency-node dataset list` lists the registered datasets"
+                ),
                 None => bail!("no dataset is registered; see `agency-node dataset add --help`"),
             }
         }
@@ -136,7 +138,9 @@ impl Request {
         let plan = Plan::expected(&spec, &vec![ASSUMED_RECORDS; spec.agencies.len()], false)?;
         let unit = ProtectedUnit::from_job(&spec, plan.main().version);
         let Some(privacy) = &plan.privacy else {
-            bail!("the job's privacy mode is \"none\": exact sums would be released, and no budget bounds them");
+            bail!(
+                "the job's privacy mode is \"none\": exact sums would be released, and no budget bounds them"
+            );
         };
         let cost = JobCost::from_privacy(privacy, unit.unwrap_or_default(), 0)?;
         Ok(Self { cost, unit })

@@ -97,9 +97,9 @@ impl AddArgs {
         let name = DatasetName::new(self.name.as_str())?;
         let budget = match self.shares_budget_with {
             Some(other) => BudgetSource::SharedWith(other),
-            None => {
-                BudgetSource::NewAccount(budget_limit(self.epsilon_limit, self.delta)?.for_unit(self.unit))
-            }
+            None => BudgetSource::NewAccount(
+                budget_limit(self.epsilon_limit, self.delta)?.for_unit(self.unit),
+            ),
         };
         let dir = self.dir.open()?;
         let path = std::fs::canonicalize(&self.path)
@@ -193,7 +193,8 @@ pub(super) async fn register_dataset(
         let same = (&old.path, old.declared_records) == (&row.path, row.declared_records);
         if !same || !has_same_budget(&ledger, name, budget) {
             bail!(
-                "a dataset {name} is already registered, with another file, count or budget; these settings cannot be changed. If the count was a mistake, `dataset declare` corrects it"
+                "a dataset {name} is already registered, with another file, count or budget; these settings cannot be \
+                 changed. If the count was a mistake, `dataset declare` corrects it"
             );
         }
         // Ignore the detected format, which an older registration may lack.
@@ -300,8 +301,8 @@ async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyho
         if overlap_fraction >= duplicates::OVERLAP_THRESHOLD {
             eprintln_hint!(
                 "warning: {:.0} % of the rows of the smaller table are in {} too. If these are the same people, they \
-                 now have two budgets, and no budget limits the combined privacy loss: `agency-node dataset share-budget {name} --with \
-                 {}` merges the budgets",
+                 now have two budgets, and no budget limits the combined privacy loss: `agency-node dataset \
+                 share-budget {name} --with {}` merges the budgets",
                 overlap_fraction * 100.0,
                 other.name,
                 other.name
@@ -318,8 +319,9 @@ pub(super) fn declared_count_warning(dataset: &str, declared: u64, rows: u64) ->
         return declared::excess_warning(dataset, declared, rows);
     }
     Some(format!(
-        "--declared-records is {declared}, but the table has {rows} rows. Jobs use the declared numbers: if a declared number is far too large, training makes smaller steps, and all agencies' query and evaluation results lose precision. \
-         After a mistake, `agency-node dataset declare` corrects the number"
+        "--declared-records is {declared}, but the table has {rows} rows. Jobs use the declared numbers: if a \
+         declared number is far too large, training makes smaller steps, and all agencies' query and evaluation \
+         results lose precision. After a mistake, `agency-node dataset declare` corrects the number"
     ))
 }
 

@@ -57,7 +57,10 @@ fn confirm(name: &str, input: &mut impl BufRead) -> anyhow::Result<()> {
     std::io::stdout().flush()?;
     let mut typed = String::new();
     input.read_line(&mut typed)?;
-    ensure!(typed.trim() == name, "{name} is not withdrawn: the name that you typed does not match");
+    ensure!(
+        typed.trim() == name,
+        "{name} is not withdrawn: the name that you typed does not match"
+    );
     Ok(())
 }
 

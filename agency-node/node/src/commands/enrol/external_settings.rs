@@ -23,7 +23,10 @@ impl ExternalSettings {
         // `merge` reports invalid TOML.
         let table: toml::Table = text.parse().unwrap_or_default();
         if let Some(key) = ENROLMENT_KEYS.iter().find(|key| table.contains_key(**key)) {
-            bail!("settings {}: `{key}` is set by enrolment: remove it from this file", path.display());
+            bail!(
+                "settings {}: `{key}` is set by enrolment: remove it from this file",
+                path.display()
+            );
         }
         Ok(Self { path: path.to_owned(), text })
     }
@@ -50,7 +53,10 @@ impl ExternalSettings {
     pub(crate) fn replace(&self, dir: &DataDir, aggregator: &str) -> anyhow::Result<()> {
         let Config { agency, aggregator_key, .. } = dir.config()?;
         self.save(dir, aggregator, &agency, &aggregator_key)?;
-        println!("already enrolled as {agency}; the settings were replaced with those in {}", self.path.display());
+        println!(
+            "already enrolled as {agency}; the settings were replaced with those in {}",
+            self.path.display()
+        );
         Ok(())
     }
 

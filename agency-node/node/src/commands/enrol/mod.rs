@@ -92,7 +92,9 @@ impl Enrol {
         self.enrol(&token, settings).await?;
         let dir = DataDir::open(&path)?;
         let config = dir.config()?;
-        println!("compare these fingerprints with the central team, through a channel other than this connection:");
+        println!(
+            "compare these fingerprints with the central team, through a channel other than this connection:"
+        );
         println!(
             "  this agency's signing key    {}",
             dir.identity()?.verifying_key().fingerprint()

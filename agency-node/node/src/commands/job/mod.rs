@@ -113,8 +113,8 @@ fn select_jobs(
     });
     ensure!(
         jobs.len() == 1,
-        "{name_or_prefix:?} matches {} of the jobs in progress, so nothing was abandoned; give at least {MIN_HASH_PREFIX} digits of a \
-         hash{job_list}",
+        "{name_or_prefix:?} matches {} of the jobs in progress, so nothing was abandoned; give at least \
+         {MIN_HASH_PREFIX} digits of a hash{job_list}",
         jobs.len()
     );
     Ok(jobs)

@@ -71,7 +71,8 @@ pub(crate) fn missing_model_note(context: &CommandContext, job: &Job) -> Option<
     let bytes = model_files.fold(0u64, |sum, file| sum.saturating_add(file.bytes));
     let commit = base.revision.map_or(String::new(), |commit| format!(", commit {commit}"));
     Some(format!(
-        "the job needs the pretrained model {} ({} MB{licence}{commit}), which is not installed: run `agency-node model fetch {}`",
+        "the job needs the pretrained model {} ({} MB{licence}{commit}), which is not installed: run `agency-node \
+         model fetch {}`",
         base.name,
         bytes.div_ceil(1_000_000),
         job.hash().to_string().get(..12).unwrap_or_default()

@@ -123,7 +123,8 @@ async fn approvable_job(context: &CommandContext, prefix: &str) -> anyhow::Resul
     }
     if let Some(prior_refusal) = context.consent.refusal(&request.job) {
         bail!(
-            "{prior_refusal}. The job has therefore ended permanently at this node; the same work has to be submitted as a new job"
+            "{prior_refusal}. The job has therefore ended permanently at this node; the same work has to be submitted \
+             as a new job"
         );
     }
     if let Err(refusal) = context.policy.check(&requested_job) {
@@ -329,7 +330,8 @@ async fn end_study_jobs(
 
 /// Parses a duration such as `12h` or `30d`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let parse_error = || format!("{text:?} is not a duration: write hours or days, such as 12h or 30d");
+    let parse_error =
+        || format!("{text:?} is not a duration: write hours or days, such as 12h or 30d");
     let unit = text.chars().last().ok_or_else(parse_error)?;
     let number = text.strip_suffix(unit).ok_or_else(parse_error)?;
     let number: u32 = number.parse().map_err(|_| parse_error())?;

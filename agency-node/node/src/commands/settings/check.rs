@@ -32,7 +32,8 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     let datasets = storage.datasets().await?;
     for (a, b, relation) in crate::datasets::duplicates::conflicts(&datasets, share_budget) {
         eprintln_hint!(
-            "warning: the file of {a} {relation} as dataset {b}, but the datasets have two budgets: no budget limits their combined privacy loss. `agency-node dataset share-budget {b} --with {a}` merges the budgets"
+            "warning: the file of {a} {relation} as dataset {b}, but the datasets have two budgets: no budget limits \
+             their combined privacy loss. `agency-node dataset share-budget {b} --with {a}` merges the budgets"
         );
     }
     // Do not read the tables in full, which could exceed the service manager's start timeout.

@@ -280,8 +280,7 @@ impl Steps {
         let epsilon_limit = match (answers.epsilon_limit, terminal) {
             (Some(limit), _) => limit,
             (None, Some(terminal)) => {
-                let question =
-                    "The dataset's privacy budget: epsilon over all jobs, which can never be raised";
+                let question = "The dataset's privacy budget: epsilon over all jobs, which can never be raised";
                 terminal.ask(question, &add::DEFAULT_EPSILON.to_string(), |answer| {
                     let limit = answer.parse().ok().context("expected a number, such as 4")?;
                     add::budget_limit(limit, add::DEFAULT_DELTA).map(|_| limit)

@@ -80,8 +80,9 @@ fn create_or_load_key(
     terminal: Option<Terminal>,
 ) -> anyhow::Result<VerifyingKey> {
     let folder = std::path::absolute(path)?.parent().map(PathBuf::from).unwrap_or_default();
-    let folder =
-        folder.canonicalize().with_context(|| format!("cannot access the folder of {}", path.display()))?;
+    let folder = folder
+        .canonicalize()
+        .with_context(|| format!("cannot access the folder of {}", path.display()))?;
     ensure!(
         !folder.starts_with(dir.path().canonicalize()?),
         "{} is in the node's directory, where the daemon could use the steward's key to approve jobs: choose another \

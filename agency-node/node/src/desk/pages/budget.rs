@@ -147,8 +147,7 @@ fn jobs_table(
         let is_open = if spending.is_open { "yes" } else { "no" };
         [name, last.into(), is_open.into(), epsilon.into(), share.into()]
     };
-    let table =
-        Table { numeric_columns: 3..5, ..Table::new_text("Budget spent by job", headings) };
+    let table = Table { numeric_columns: 3..5, ..Table::new_text("Budget spent by job", headings) };
     let table = table.rows(spendings.iter().take(MAX_LISTED_JOBS).map(row));
     html! {
         @if spendings.is_empty() { p { "No job has spent anything." } } @else { (table) }

@@ -221,8 +221,8 @@ async fn dataset(storage: &Storage, name: &str) -> Result<DatasetRow, PageConten
 }
 
 fn editor_form(desk_request: &DeskRequest, name: &str, text: &str) -> Markup {
-    let hint = "The whole card is published, including column names: remove anything that is confidential. Bounds and values must be \
-     public knowledge, never taken from the records.";
+    let hint = "The whole card is published, including column names: remove anything that is confidential. Bounds and \
+        values must be public knowledge, never taken from the records.";
     let field = Field { name: "text", label: "The card, in TOML", hint, value: text };
     let fields = html! { (action_field("look")) (field.text_area(EDITOR_LINES)) };
     forms::post(&card_url(name), &desk_request.token, &fields, "Preview")

@@ -21,7 +21,8 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let table = Table::new_text("Dataset cards", ["dataset", "title", "card"]);
         let table = table.rows(datasets.iter().map(|dataset| row(dataset, &cards)));
         let main = html! {
-            p { "A card tells others what a dataset is and what it may be used for. You write the card, and the node signs it." }
+            p { "A card tells others what a dataset is and what it may be used for. You write the card, and the node \
+                signs it." }
             @if datasets.is_empty() {
                 p { "No dataset is registered." }
             } @else {

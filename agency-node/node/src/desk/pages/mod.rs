@@ -8,8 +8,8 @@ pub mod cards;
 pub mod confirm;
 pub mod datasets;
 pub mod decision;
-pub mod link_sign_in;
 pub mod home;
+pub mod link_sign_in;
 pub mod request;
 pub mod requests;
 
@@ -50,9 +50,18 @@ mod tests {
     #[test]
     fn study_show_hint_is_removed_from_waiting_reasons() {
         for (why, expected) in [
-            ("awaiting approval by jane: `agency-node study show 77ab`", "awaiting approval by jane"),
-            ("awaiting approval by jane: `agency-node study show 77ab`; the year", "awaiting approval by jane; the year"),
-            ("none of the policy's data stewards (jane) is registered at this node: run `agency-node steward add`", ""),
+            (
+                "awaiting approval by jane: `agency-node study show 77ab`",
+                "awaiting approval by jane",
+            ),
+            (
+                "awaiting approval by jane: `agency-node study show 77ab`; the year",
+                "awaiting approval by jane; the year",
+            ),
+            (
+                "none of the policy's data stewards (jane) is registered at this node: run `agency-node steward add`",
+                "",
+            ),
         ] {
             assert_eq!(without_command_hint(why), if expected.is_empty() { why } else { expected });
         }

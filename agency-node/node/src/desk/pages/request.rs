@@ -73,7 +73,9 @@ async fn job_page(desk_request: &DeskRequest, context: &CommandContext, hash: &s
         last_day: None,
         allows_custom_networks: false,
         refused: refusal
-            .map(|refusal_text| format!("{refusal_text}. The job has therefore ended permanently at this node"))
+            .map(|refusal_text| {
+                format!("{refusal_text}. The job has therefore ended permanently at this node")
+            })
             .or(policy_refusal),
     };
     let terms = terms(context, &brief).await.map_err(failure_page)?;
@@ -110,7 +112,9 @@ async fn terms(context: &CommandContext, brief: &JobBrief) -> anyhow::Result<Sec
                 Some(terms) => section.paragraph(format!("{}.", terms.describe())).paragraph(
                     "This job names no study whose purpose could be checked against these terms.",
                 ),
-                None => section.paragraph("There are no terms of use, since the dataset has no card."),
+                None => {
+                    section.paragraph("There are no terms of use, since the dataset has no card.")
+                }
             });
         }
     };

@@ -70,7 +70,8 @@ pub async fn page(
         // A passkey that awaits registration may have been created by another person under this steward's sign-in. Its
         // fingerprint is not shown, so that the steward cannot pass it to the operator as their own.
         @if is_waiting {
-            p { "A passkey under your name is waiting for the node's operator to register it. If you do not have its fingerprint, create another." }
+            p { "A passkey under your name is waiting for the node's operator to register it. If you do not have its \
+                fingerprint, create another." }
         }
         (form(&desk_request, Purpose::Creation, None, "Create a passkey")?)
     };
@@ -126,7 +127,8 @@ pub fn require_usable<'a>(
             p { a href=(PAGE) { "Replace your passkey" } }
         },
         None => html! {
-            p.problem { "This action requires a passkey that the node's operator has registered. A sign-in alone is not enough." }
+            p.problem { "This action requires a passkey that the node's operator has registered. A sign-in alone is \
+                not enough." }
             p { a href=(PAGE) { "Set up your passkey" } }
         },
     };

@@ -77,8 +77,7 @@ pub(super) async fn handle_callback(
     tracing::info!(steward = %steward.name, subject = %steward.subject, "signed in by the provider");
     // Use a `Refresh` header instead of a redirect. After a redirect the browser would treat the next request as
     // cross-site and withhold the `SameSite=Strict` session cookie.
-    let main =
-        html! { p { "You are signed in as " (steward.name) "." } p { a href=(next) { "Continue" } } };
+    let main = html! { p { "You are signed in as " (steward.name) "." } p { a href=(next) { "Continue" } } };
     let page = ([(REFRESH, format!("0; url={next}"))], PageContent::new("Signed in", main));
     let response =
         desk.sessions.sign_in_with(&headers, Some(Arc::new(steward)), page.into_response());

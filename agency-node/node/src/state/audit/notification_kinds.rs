@@ -79,7 +79,10 @@ mod tests {
             ("completed: ", "ended"),
             ("cancelled: completed", "cancelled"),
             ("stopped: completed: all is well", "failed"),
-            ("stopped, although the aggregator reports the job as completed: no certificate", "failed"),
+            (
+                "stopped, although the aggregator reports the job as completed: no certificate",
+                "failed",
+            ),
             ("the node restarted while the query was running", "failed"),
         ] {
             let found = kind(&Event::JobEnded { job: "ab".into(), outcome: outcome.into() });

@@ -216,7 +216,8 @@ pub async fn resolve_up_to(
             return Ok(true);
         }
     }
-    let resolved_halt = halt.unwrap_or_default().resolved(&HeadHasher::load(storage).await?, absorbed);
+    let resolved_halt =
+        halt.unwrap_or_default().resolved(&HeadHasher::load(storage).await?, absorbed);
     let resolved_halt =
         resolved_halt.map(|halt| Halt { entries: halt.entries.or(own_length), ..halt });
     if resolved_halt.is_some() {

@@ -127,7 +127,8 @@ fn missing_base_file_or_tensor_is_reported() {
     other.base.as_mut().unwrap().frozen[0].from = Some("layer.bias".to_owned());
     let missing_tensor = error_message(&other, &assets);
     assert!(
-        missing_tensor.contains("has no tensor layer.bias; the most similar tensor name is layer.weight"),
+        missing_tensor
+            .contains("has no tensor layer.bias; the most similar tensor name is layer.weight"),
         "{missing_tensor}"
     );
 }

@@ -158,7 +158,9 @@ impl Block {
             values.f_reshape([rows, length, heads, head_width])?.f_transpose(1, 2)
         };
         let [query, key, value] = &parts[..] else {
-            return Err(PerSampleError::Network("attention needs three projections: query, key and value".into()));
+            return Err(PerSampleError::Network(
+                "attention needs three projections: query, key and value".into(),
+            ));
         };
         let (mut query, mut key) = (split(query, heads)?, split(key, kv_heads)?);
         let mut value = split(value, kv_heads)?;

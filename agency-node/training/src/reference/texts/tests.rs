@@ -145,7 +145,10 @@ fn texts_longer_than_the_base_has_positions_are_refused() {
     let trainer_for = |context| text_trainer(&model, context, 1, &assets, NonZeroUsize::MIN);
     assert!(trainer_for(CONTEXT).is_ok());
     let error = trainer_for(CONTEXT + 1).err().unwrap().to_string();
-    assert!(error.contains("the context length is 6 tokens, but the model has only 5 positions"), "{error}");
+    assert!(
+        error.contains("the context length is 6 tokens, but the model has only 5 positions"),
+        "{error}"
+    );
 }
 
 /// Every linear layer has an adapter, so every backward path is exercised.

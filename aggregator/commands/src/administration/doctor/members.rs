@@ -120,7 +120,8 @@ fn check_offers(report: &mut Report, offered: &[OfferedDataset], agencies: usize
         })
     {
         let message = format!(
-            "the dataset {dataset} is offered only by {}, but a job needs at least {MIN_AGENCIES} agencies with a dataset of the same name",
+            "the dataset {dataset} is offered only by {}, but a job needs at least {MIN_AGENCIES} agencies with a \
+             dataset of the same name",
             offering_agencies.join(" and ")
         );
         let fix = format!("agency-node dataset add {dataset} --path FILE");

@@ -63,7 +63,11 @@ impl BackupFile {
     pub(super) fn chain(self) -> anyhow::Result<Vec<Self>> {
         let mut chain = vec![self];
         while let Some(base) = chain.last().map(Self::find_base).transpose()?.flatten() {
-            ensure!(chain.len() < MAX_CHAIN_LENGTH, "the chain of incremental backups is too long at {}", base.path.display());
+            ensure!(
+                chain.len() < MAX_CHAIN_LENGTH,
+                "the chain of incremental backups is too long at {}",
+                base.path.display()
+            );
             chain.push(base);
         }
         chain.reverse();
@@ -141,7 +145,9 @@ pub(super) fn choose_base(
     let reference = BaseReference { path: std::path::absolute(&file.path)?, index_sha256 };
     Ok(match file.verified_chain() {
         Ok(chain) if chain.len() < MAX_CHAIN_LENGTH => Ok((reference, index)),
-        Ok(_) => Err(format!("the incremental backup chain has reached {MAX_CHAIN_LENGTH} backups")),
+        Ok(_) => {
+            Err(format!("the incremental backup chain has reached {MAX_CHAIN_LENGTH} backups"))
+        }
         Err(error) => Err(format!("{error:#}")),
     })
 }

@@ -33,7 +33,9 @@ pub fn write_repair_job(id: &str, file: &str, results: &Fairness) -> anyhow::Res
     let mut spec = JobSpec::from_toml(file).with_context(|| format!("the file of job {id}"))?;
     let gate_result = results.checked.as_ref();
     let gate_result = gate_result.with_context(|| {
-        format!("job {id} ended before its fairness evaluation: there are no counts to base a repair on")
+        format!(
+            "job {id} ended before its fairness evaluation: there are no counts to base a repair on"
+        )
     })?;
     let figures = first_failing_column(gate_result).with_context(|| {
         format!("job {id} has passed its fairness gate: there is nothing to repair")
@@ -106,8 +108,8 @@ fn keep_rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
         weights.iter().map(|group| group.map(|weight| rounded(weight / largest))).collect();
     if keep.iter().flatten().all(|share| *share >= INEFFECTIVE_KEEP_RATE) {
         bail!(
-            "positive labels are about equally frequent in all groups of {group_column}: the gap has other causes, and leaving records out \
-             would not close it"
+            "positive labels are about equally frequent in all groups of {group_column}: the gap has other causes, \
+             and leaving records out would not close it"
         );
     }
     let kept_records = counts.iter().flatten().zip(keep.iter().flatten());

@@ -22,7 +22,7 @@ use tributary_value::calendar::{format_utc, format_utc_date};
 use tributary_wire::control::LineageSubject;
 use tributary_wire::limits::MAX_MESSAGE_BYTES;
 
-use self::participation::{RoundParticipation, ReadMode};
+use self::participation::{ReadMode, RoundParticipation};
 use crate::error::OperationError;
 use crate::jobs::archived::ArchiveSummary;
 use crate::jobs::{StoredJob, job_names};

@@ -183,7 +183,10 @@ impl<'a> AdjustableSettings<'a> {
             && self.request.tuning.base.is_none()
             && self.family() != DEFAULT_FAMILY
         {
-            notes.push(format!("note: the model family is {}, which more agencies allow", self.family()));
+            notes.push(format!(
+                "note: the model family is {}, which more agencies allow",
+                self.family()
+            ));
         }
         if let Some(rounds) = self.rounds {
             notes.push(format!(
@@ -275,7 +278,10 @@ impl<'a> AdjustableSettings<'a> {
             else {
                 return true;
             };
-            left_out.push((uncovered.remove(at), format!("study {short_hash} does not cover this column")));
+            left_out.push((
+                uncovered.remove(at),
+                format!("study {short_hash} does not cover this column"),
+            ));
             false
         });
         if draft.features.is_empty() {
@@ -285,7 +291,8 @@ impl<'a> AdjustableSettings<'a> {
         }
         let warning = |column| {
             format!(
-                "warning: study {short_hash} does not cover the column {column}: the job waits for data stewards to approve it"
+                "warning: study {short_hash} does not cover the column {column}: the job waits for data stewards to \
+                 approve it"
             )
         };
         Ok(uncovered.into_iter().map(warning).collect())

@@ -18,7 +18,7 @@ use tributary_job::spec::BoundsFrom;
 use tributary_process::shell::quoted;
 use tributary_settings::nearest::nearest;
 
-use self::fitting::{Attempt, AdjustableSettings};
+use self::fitting::{AdjustableSettings, Attempt};
 use self::merged_column::{
     MergedColumn, alternative_target_kind, derive_feature, derive_target, merge_columns,
 };
@@ -217,8 +217,8 @@ fn attempt(
         let acceptance_clause =
             if refusal_reasons.is_empty() { "" } else { " and would accept the job" };
         return Err(format!(
-            "too few agencies ({}) describe the column {:?} of the dataset {:?}{acceptance_clause}; a job needs {MIN_AGENCIES}: `aggregator \
-             catalogue search` lists the available datasets{reasons}",
+            "too few agencies ({}) describe the column {:?} of the dataset {:?}{acceptance_clause}; a job needs \
+             {MIN_AGENCIES}: `aggregator catalogue search` lists the available datasets{reasons}",
             cards.len(),
             request.target,
             request.dataset

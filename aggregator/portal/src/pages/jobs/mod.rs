@@ -116,8 +116,12 @@ fn form(filter: &JobFilter, datasets: &BTreeSet<String>) -> Markup {
     };
     let dataset = Field { name: "dataset", label: "Dataset", value: &filter.dataset, ..words };
     let state = Field { name: "state", label: "State", value: &filter.state, ..words };
-    let by =
-        Field { name: "by", label: "Submitted by", hint: "A user name, such as ada.", value: &filter.by };
+    let by = Field {
+        name: "by",
+        label: "Submitted by",
+        hint: "A user name, such as ada.",
+        value: &filter.by,
+    };
     let mut dataset_options = vec![("", "all")];
     dataset_options
         .extend(datasets.iter().filter(|name| !name.is_empty()).map(|name| (&**name, &**name)));

@@ -195,7 +195,10 @@ mod tests {
             (job(JobState::Done, 60), "60 of 60 rounds", false),
         ] {
             let page = section(&job, Some(&metrics), false).into_string();
-            assert!(page.contains(part) && page.contains("the remaining rounds") == has_time, "{part}: {page}");
+            assert!(
+                page.contains(part) && page.contains("the remaining rounds") == has_time,
+                "{part}: {page}"
+            );
         }
     }
 
@@ -209,8 +212,13 @@ mod tests {
             ..JobMetrics::default()
         };
         let page = agencies(&["nih".into(), "va".into()], &running, Some(&metrics)).into_string();
-        let parts =
-            [">va<", ">0 of 25<", "not participating: &lt;refused&gt;", ">24 of 25<", "participating<"];
+        let parts = [
+            ">va<",
+            ">0 of 25<",
+            "not participating: &lt;refused&gt;",
+            ">24 of 25<",
+            "participating<",
+        ];
         assert!(parts.map(|part| page.find(part).unwrap()).is_sorted(), "{page}");
         assert!(!page.contains("not connected"), "{page}");
         let text = "any wording".to_owned();

@@ -73,7 +73,8 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
         section.attention[!found.is_empty()] {
             h2 { "Health" }
             @if found.is_empty() {
-                p { (badge(Tone::Success, "healthy")) " No fault is reported, all agencies are connected, and no certificate is due for renewal." }
+                p { (badge(Tone::Success, "healthy")) " No fault is reported, all agencies are connected, and no \
+                    certificate is due for renewal." }
             } @else {
                 ul.items { @for (tone, kind, text) in found { li { (badge(tone, kind)) " " (text) } } }
             }
@@ -130,8 +131,12 @@ pub fn certificates(state: &Operations, now: i64) -> Markup {
 fn renewal(holder: &Holder) -> &'static str {
     match holder {
         // A person is named `role/name`; an agency's name has no slash.
-        Holder::Member(name) if name.contains('/') => "The user's next command renews the certificate.",
-        Holder::Member(_) => "A running node renews the certificate automatically; `agency-node renew` does so at once.",
+        Holder::Member(name) if name.contains('/') => {
+            "The user's next command renews the certificate."
+        }
+        Holder::Member(_) => {
+            "A running node renews the certificate automatically; `agency-node renew` does so at once."
+        }
         Holder::Portal => "Replace the files that `portal.certificate` and `portal.key` name.",
         Holder::Authority => "`aggregator ca rotate` begins the replacement.",
     }

@@ -69,8 +69,9 @@ pub fn people(all: &[PersonState], search: &str) -> Markup {
             Access::Revoked => (Tone::Plain, "revoked"),
         };
         let account = person.account.as_ref();
-        let sign_in = account
-            .map(|one| format!("single sign-on, last used on {}", format_utc_date(one.signed_in_at)));
+        let sign_in = account.map(|one| {
+            format!("single sign-on, last used on {}", format_utc_date(one.signed_in_at))
+        });
         vec![
             html! { div { (nowrap(&person.member)) div.note { (person.description) } } },
             badge(tone, state),
@@ -84,7 +85,8 @@ pub fn people(all: &[PersonState], search: &str) -> Markup {
         Column::Name("since"),
         Column::Text("sign-in"),
     ];
-    let commands = "`aggregator role token` grants a role, and `aggregator role revoke` revokes one.";
+    let commands =
+        "`aggregator role token` grants a role, and `aggregator role revoke` revokes one.";
     section("People", &columns, &found, row, commands)
 }
 

@@ -209,11 +209,13 @@ fn form(
     let within = Field {
         name: "within",
         label: "Accuracy in rows",
-        hint: "The noise changes a count by at most this many rows, with 95 % probability. Leave empty for the default noise.",
+        hint: "The noise changes a count by at most this many rows, with 95 % probability. Leave empty for the \
+            default noise.",
         value: &input.within,
     };
     let noise_hint = format!(
-        "The default is {DEFAULT_NOISE} if this field and the accuracy are both empty. Twice the noise costs a quarter as much privacy budget and doubles the error."
+        "The default is {DEFAULT_NOISE} if this field and the accuracy are both empty. Twice the noise costs a \
+         quarter as much privacy budget and doubles the error."
     );
     let noise = Field {
         name: "noise",

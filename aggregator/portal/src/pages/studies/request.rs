@@ -229,7 +229,10 @@ fn commercial(input: &str) -> Markup {
 fn operations(input: &[String], problem: Option<&str>) -> Markup {
     let is_ticked = |name: &str| input.iter().any(|one| one == name);
     let choices = Operation::ALL.map(|kind| (kind.name(), kind.name(), is_ticked(kind.name())));
-    let about = "Tick \"query\" for SQL queries. For a model, tick \"training\", usually also \"statistics\", and \"evaluation\" if the model is evaluated during training. Comparing groups of people needs \"fairness\", and attributing a fairness gap to agencies needs \"direction\" and \"attribution\". Jobs that compute anything else are refused.";
+    let about = "Tick \"query\" for SQL queries. For a model, tick \"training\", usually also \"statistics\", and \
+        \"evaluation\" if the model is evaluated during training. Comparing groups of people needs \"fairness\", and \
+        attributing a fairness gap to agencies needs \"direction\" and \"attribution\". Jobs that compute anything \
+        else are refused.";
     mark_invalid(
         problem,
         &checkboxes("operations", "Permitted operations", &hint(problem, about), &choices),

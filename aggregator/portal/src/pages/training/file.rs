@@ -98,7 +98,8 @@ async fn show(
         hint: "Changes here do not change the file on your computer.",
         value: &job.toml,
     };
-    let (studies, no_study) = (own_studies(visitor).await?, "The study named in the job file, if any");
+    let (studies, no_study) =
+        (own_studies(visitor).await?, "The study named in the job file, if any");
     let scope =
         scope_fields(visitor, (&job.project, &job.study), &studies, no_study, field_error).await?;
     let editor =

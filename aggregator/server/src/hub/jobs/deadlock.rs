@@ -53,7 +53,9 @@ impl Hub {
             // The reason does not name the older job, which may belong to a project that is hidden from the younger
             // job's submitter. The signed job log cannot be redacted later.
             let reason = format!(
-                "deadlock with an older job: each job held a reservation that the other needs, and the node of {} cannot release reservations. Submit this job again when the older job has begun, and ask that agency to upgrade its node",
+                "deadlock with an older job: each job held a reservation that the other needs, and the node of {} \
+                 cannot release reservations. Submit this job again when the older job has begun, and ask that agency \
+                 to upgrade its node",
                 deadlock.agency
             );
             tracing::warn!(job = %younger, %older, "deadlock: the two jobs wait for each other");

@@ -186,8 +186,8 @@ pub(super) fn send_known_head(
     if let Some(description) = &ledger_lag {
         tracing::warn!(
             %agency,
-            "the node's {description}: the agency uses an older or different data directory. Its node joins no job until the \
-             agency resolves this"
+            "the node's {description}: the agency uses an older or different data directory. Its node joins no job \
+             until the agency resolves this"
         );
     }
     if hello.ledger.is_some() {

@@ -364,7 +364,8 @@ async fn study_job_requires_a_source_statement_from_every_agency() {
         }
         assert_eq!(fixture.take_frames(), [ReceivedFrame::End(job)]);
         let (state, reason) = fixture.state("studied").await;
-        let names_agency = reason.starts_with("e refuses the job: unsupported: the agency has not signed");
+        let names_agency =
+            reason.starts_with("e refuses the job: unsupported: the agency has not signed");
         assert!(state == JobState::Failed && names_agency, "{reason}");
     }
 }
@@ -498,7 +499,10 @@ async fn restart_ends_a_running_query_but_not_training() {
     fixture.hub = hub(fixture.hub.store.clone(), &fixture.identity);
     fixture.tick().await;
     let (state, reason) = fixture.state("short").await;
-    assert!(state == JobState::Failed && reason.contains("run the query again"), "{state} {reason}");
+    assert!(
+        state == JobState::Failed && reason.contains("run the query again"),
+        "{state} {reason}"
+    );
     assert_eq!(fixture.state("long").await.0, JobState::Training);
     // The query's agencies are notified that it has ended.
     fixture.connect(&[query_job]).await;

@@ -45,8 +45,8 @@ pub(super) fn report(survival: &Survival, forecast: &Forecast) -> Result<Report>
     let section = Section::new("Expected precision")
         .paragraph(format!("The curves have {} intervals up to {} = {last_end}.", ends.len(), survival.time))
         .table(Table::new_numeric("Half-width of the confidence band", headings).rows(rows))
-        .paragraph("The widths are for a survival probability of 0.5 at the end of the last interval, without earlier censoring. The table's first row \
-            assumes that all records are divided equally among the groups.")
+        .paragraph("The widths are for a survival probability of 0.5 at the end of the last interval, without earlier \
+            censoring. The table's first row assumes that all records are divided equally among the groups.")
         .paragraph(weight_note);
     let objects: Vec<_> = widths
         .iter()

@@ -66,7 +66,11 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
     };
     let section = Section::new("Expected precision")
         .table(table)
-        .paragraph(format!("These figures are for a group of {} records. In a group of half the size, means and percentages have twice the noise.", format_count(records)))
+        .paragraph(format!(
+            "These figures are for a group of {} records. In a group of half the size, means and \
+            percentages have twice the noise.",
+            format_count(records)
+        ))
         .paragraph(weight_note);
     let objects = noise_half_widths.iter().map(|(column, statistic, half_width)| json!({"column": column, "statistic": statistic, "noise_half_width": half_width}));
     let header = ["column", "statistic", "noise_half_width"].map(str::to_owned).to_vec();

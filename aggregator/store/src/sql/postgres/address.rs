@@ -42,7 +42,8 @@ impl Server {
         let urls = one_url_per_host(address).ok_or(ADDRESS_FORMAT)?;
         let url = urls.first().ok_or(ADDRESS_FORMAT)?;
         if url.password().is_some() || url.query_pairs().any(|(key, _)| key == "password") {
-            return Err("no password is allowed in the address, where backups and users would see it: put the password in a file and set `password_file`".into());
+            return Err("no password is allowed in the address, where backups and users would see it: put the password \
+                in a file and set `password_file`".into());
         }
         let host = |url: &Url| {
             let name = url.host_str().unwrap_or_default().trim_matches(['[', ']']);

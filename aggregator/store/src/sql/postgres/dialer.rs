@@ -86,5 +86,9 @@ impl Dialer {
 pub(super) async fn expect_writable(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
     let query = sqlx::query_scalar("SELECT current_setting('transaction_read_only') = 'off'");
     let is_writable: bool = query.fetch_one(connection).await?;
-    if is_writable { Ok(()) } else { Err(io::Error::other("the server is a read-only standby").into()) }
+    if is_writable {
+        Ok(())
+    } else {
+        Err(io::Error::other("the server is a read-only standby").into())
+    }
 }

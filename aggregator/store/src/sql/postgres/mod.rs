@@ -86,8 +86,9 @@ impl Connections {
             encoding.fetch_one(&mut test_connection).await.map_err(convert_error)?;
         test_connection.close().await.map_err(convert_error)?;
         if encoding != "UTF8" {
-            let problem =
-                format!("the database encoding is {encoding}; create a database with ENCODING 'UTF8'");
+            let problem = format!(
+                "the database encoding is {encoding}; create a database with ENCODING 'UTF8'"
+            );
             return Err(StoreError::Unsuitable { database: name.to_string(), problem });
         }
         let mut pool = PgPoolOptions::new()

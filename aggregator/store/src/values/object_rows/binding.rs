@@ -117,7 +117,8 @@ impl Store {
         let unbind = query("DELETE FROM object_store");
         let Some(objects) = &self.objects else {
             if !self.intact_objects().await?.is_empty() {
-                let problem = "the database references models and sums in an object store: set `objects` under [store] to the new location, which may be empty. Nothing was changed";
+                let problem = "the database references models and sums in an object store: set `objects` under \
+                    [store] to the new location, which may be empty. Nothing was changed";
                 return Err(self.unsuitable(problem.to_owned()));
             }
             return unbind.execute(&self.pool).await.map(drop);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::constants::MAX_WIDTH;
 use crate::serde_defaults::is_default;
-use crate::spec::{GroupSpec, JobSpec, LabelValues, ErrorCollector, PrivacyMode, SpecError};
+use crate::spec::{ErrorCollector, GroupSpec, JobSpec, LabelValues, PrivacyMode, SpecError};
 
 /// Maximum number of criteria in a gate.
 const MAX_CRITERIA: usize = 16;
@@ -214,8 +214,9 @@ impl FairnessSpec {
             mistakes.require(job.privacy.mode.is_private(), "fairness.attribution", problem);
             if let Some(inputs) = inputs.filter(|inputs| *inputs >= MAX_WIDTH) {
                 let limit = MAX_WIDTH - 1;
-                let problem =
-                    format!("the last layer has {inputs} inputs, but at most {limit} are supported");
+                let problem = format!(
+                    "the last layer has {inputs} inputs, but at most {limit} are supported"
+                );
                 mistakes.report("fairness.attribution", problem);
             }
         }
@@ -230,7 +231,10 @@ impl RepairSpec {
             None => mistakes.report("repair.by", "data.groups has no such column"),
             Some(groups) if groups.count() != self.keep.len() => {
                 let (rows, count) = (self.keep.len(), groups.count());
-                let problem = format!("needs one row for each of the {count} groups of {}, but has {rows}", self.by);
+                let problem = format!(
+                    "needs one row for each of the {count} groups of {}, but has {rows}",
+                    self.by
+                );
                 mistakes.report("repair.keep", problem);
             }
             Some(_) => {

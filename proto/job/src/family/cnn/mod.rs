@@ -68,8 +68,8 @@ impl Family for Cnn {
         }
         let (expected, found) = (self.image.value_count(), data.input_width() as u64);
         let problem = format!(
-            "an image with {} has {expected} values, but the features have {found}: list every pixel, row by row, with the \
-             channels of a pixel adjacent",
+            "an image with {} has {expected} values, but the features have {found}: list every pixel, row by row, \
+             with the channels of a pixel adjacent",
             self.image.describe()
         );
         require(expected == found, "model.image", problem)

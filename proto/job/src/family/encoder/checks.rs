@@ -54,7 +54,10 @@ impl Encoder {
     pub(super) fn check_task(&self, text: &TextSpec, data: &DataSpec) -> Result<(), SpecError> {
         let refuse = |field: &str, problem: &str| Err(SpecError::new(field, problem));
         if self.pairs != text.pair.is_some() {
-            return refuse("model.pairs", "requires data.text.pair, which names the column with the second text of each pair");
+            return refuse(
+                "model.pairs",
+                "requires data.text.pair, which names the column with the second text of each pair",
+            );
         }
         match (data.is_language_model(), self.masking) {
             (true, _) if self.base.is_some() => {

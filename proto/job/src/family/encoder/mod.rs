@@ -137,7 +137,8 @@ impl Family for Encoder {
         };
         self.check_task(text, data)?;
         self.check_vocabulary(text)?;
-        let problem = format!("is {} tokens, but the model has {} positions", text.context, self.positions);
+        let problem =
+            format!("is {} tokens, but the model has {} positions", text.context, self.positions);
         require(text.context <= self.positions, "data.text.context", problem)?;
         check_memory(self.microbatch, text.context, 1)?;
         let predicted_tokens =

@@ -44,8 +44,8 @@ impl Graph {
         let (field, problem) = match self.target {
             Some(_) if data.text.is_some() => (
                 "model.target",
-                "applies only to numeric data, because tokens cannot be a regression target: use family \"decoder\" or \"encoder\" to train on texts \
-                 without a label",
+                "applies only to numeric data, because tokens cannot be a regression target: use family \"decoder\" \
+                 or \"encoder\" to train on texts without a label",
             ),
             Some(_) if data.has_label() => (
                 "data.label",

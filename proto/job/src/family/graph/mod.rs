@@ -139,7 +139,8 @@ impl Family for Graph {
         self.check_parts()?;
         if !self.intervals.is_empty() {
             check_intervals(&self.intervals)?;
-            let problem = "cannot be combined with `intervals`, which applies to time-to-event targets";
+            let problem =
+                "cannot be combined with `intervals`, which applies to time-to-event targets";
             require(self.target.is_none(), "model.target", problem)?;
         }
         self.shapes().map(drop)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Graph, GraphInitial, GraphInput, GraphTensor, InputKind};
 use crate::model::layout::MAX_PARAMETERS;
-use crate::spec::{MAX_VOCABULARY, ErrorCollector, SpecError, check_line};
+use crate::spec::{ErrorCollector, MAX_VOCABULARY, SpecError, check_line};
 
 /// Maximum characters in a tensor name.
 const MAX_NAME_CHARS: usize = 256;
@@ -80,7 +80,9 @@ impl GraphInput {
                 "`count` must be the number of rows in its embedding table, 2 to {MAX_VOCABULARY}"
             )),
             (_, None) => None,
-            (_, Some(_)) => Some("`count` applies only to inputs of kind \"index\": remove `count`".to_owned()),
+            (_, Some(_)) => {
+                Some("`count` applies only to inputs of kind \"index\": remove `count`".to_owned())
+            }
         }
     }
 }

@@ -47,8 +47,8 @@ impl Graph {
             return Ok(());
         }
         let problem = format!(
-            "the last step has output shape {output_shape:?}, but the output must have one number per target ({target_len} in \
-             total), in any shape"
+            "the last step has output shape {output_shape:?}, but the output must have one number per target \
+             ({target_len} in total), in any shape"
         );
         Err(SpecError::new("model.steps", problem))
     }

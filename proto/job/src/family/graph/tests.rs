@@ -118,7 +118,8 @@ fn a_network_has_to_fit_the_data() {
     };
     let width_error = "the inputs take 784 values per record, but the data has 783";
     assert_message(DIGITS, "count = 784", "count = 783", width_error);
-    let output_error = "has output shape [1, 10], but the output must be [1, 9]: one logit per class";
+    let output_error =
+        "has output shape [1, 10], but the output must be [1, 9]: one logit per class";
     assert_message(DIGITS, "\"8\", \"9\"]", "\"8\"]", output_error);
     let pixels = |count: u32| {
         format!(
@@ -141,7 +142,12 @@ fn a_network_has_to_fit_the_data() {
     let block =
         "input 0 indexes an embedding table of 8 rows and reads code0, which must be a feature";
     assert_message(TABLE, "max = 7 }", "max = 8 }", block);
-    assert_message(TABLE, "count = 8 }", "count = 9 }", "the embedding table needs 9 rows, but has 8");
+    assert_message(
+        TABLE,
+        "count = 8 }",
+        "count = 9 }",
+        "the embedding table needs 9 rows, but has 8",
+    );
     let count = "input 0: `count` must be the number of rows in its embedding table, 2 to 1048576";
     assert_message(TABLE, ", count = 8 }", " }", count);
     let other = "`count` applies only to inputs of kind \"index\": remove `count`";
@@ -185,8 +191,7 @@ fn numeric_targets_replace_the_label_and_are_validated() {
     assert_message(FORECAST, "[data]", label, "data.label: cannot be combined with `model.target`");
     let times = "intervals = [1.0]\ninputs";
     assert_message(FORECAST, "inputs", times, "model.target: cannot be combined with `intervals`");
-    let output_error =
-        "has output shape [1, 3], but the output must have one number per target (4 in total), in any shape";
+    let output_error = "has output shape [1, 3], but the output must have one number per target (4 in total), in any shape";
     let narrow = FORECAST.replace("shape = [3, 7]", "shape = [3, 6]");
     assert_message(&narrow, "[1, 7]", "[1, 6]", output_error);
     let wide = FORECAST.replace("shape = [3, 7]", "shape = [3, 10]");
@@ -209,7 +214,12 @@ fn numeric_targets_replace_the_label_and_are_validated() {
     let text = "text = { column = \"t\", context = 10, tokenizer = { kind = \"bytes\" } }\n";
     let features =
         &FORECAST[FORECAST.find("features = [").unwrap()..FORECAST.find("\n[model]").unwrap()];
-    assert_message(FORECAST, features, text, "model.target: applies only to numeric data, because tokens cannot");
+    assert_message(
+        FORECAST,
+        features,
+        text,
+        "model.target: applies only to numeric data, because tokens cannot",
+    );
     let rows = "shape = [1, 10], kind = \"index\", count = 8";
     let with_embedding = autoencoder.replace(
         "op = \"linear\", x = 0, weight = \"w\", bias = \"b\"",
@@ -263,7 +273,8 @@ fn times_to_an_event_need_their_intervals() {
         "{error}"
     );
     assert!(
-        error_after_replacing(&two_intervals, "[4, 8]", "[8, 4]").contains("end point 2 is 4 after 8")
+        error_after_replacing(&two_intervals, "[4, 8]", "[8, 4]")
+            .contains("end point 2 is 4 after 8")
     );
 }
 

@@ -79,8 +79,8 @@ fn check_tokens(model: &Transformers, text: &TextSpec) -> Result<(), SpecError> 
         && alphabet.tokens.len() == tokens as usize
         && alphabet.first.max(alphabet.last) < base_vocabulary
         && token_ids.all(|token| (-1..i64::from(base_vocabulary)).contains(&token));
-    let problem = "does not match the job's character tokenizer or the base model: rerun `tributary model pin` on the unpinned \
-        job file";
+    let problem = "does not match the job's character tokenizer or the base model: rerun `tributary model pin` on the \
+        unpinned job file";
     require(fits, "model.resolved.alphabet", problem)
 }
 

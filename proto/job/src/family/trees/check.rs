@@ -1,7 +1,7 @@
 //! Validates the other sections of a job against its tree settings.
 
 use super::{MAX_DEPTH, Method, Shape, SumKind, Trees};
-use crate::spec::{JobSpec, ErrorCollector, OptimiserKind, PrivacyMode, SpecError};
+use crate::spec::{ErrorCollector, JobSpec, OptimiserKind, PrivacyMode, SpecError};
 
 /// Upper limit on `leaves * model outputs`, counting the leaves of all trees in one round's sum. A node holds up to
 /// this many values for each person whose records it sums.

@@ -214,8 +214,8 @@ impl Family for Trees {
                 Err(SpecError::new("model.intervals", problem))
             }
             (None, false) => {
-                let problem = "is missing: `model.intervals` applies to time-to-event targets, which need the column with each record's \
-                 follow-up time";
+                let problem = "is missing: `model.intervals` applies to time-to-event targets, which need the column \
+                    with each record's follow-up time";
                 Err(SpecError::new("data.label.duration", problem))
             }
             _ => Ok(()),

@@ -18,7 +18,10 @@ impl Job {
             .ok_or_else(|| SpecError::new("query", "this job trains a model and is not a query"))?;
         let lanes = operation.unpack(sum).ok_or_else(|| {
             let (bytes, sums) = (sum.len(), operation.vector_len);
-            SpecError::new("answer", format!("the result ({bytes} bytes) cannot be decoded as the query's {sums} sums"))
+            SpecError::new(
+                "answer",
+                format!("the result ({bytes} bytes) cannot be decoded as the query's {sums} sums"),
+            )
         })?;
         query.answer(&operation.from_lanes(&lanes), Accuracy::from_release(release, survivors))
     }

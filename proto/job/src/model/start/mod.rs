@@ -54,10 +54,15 @@ impl Predecessor {
     /// is incompatible with the new job.
     pub fn verify(new: &Manifest, manifest: &[u8], certificate: &[u8]) -> Result<Self, StartError> {
         let to_error = |e: &dyn std::fmt::Display| StartError(e.to_string());
-        let start =
-            new.start.as_ref().ok_or_else(|| to_error(&"not specified in the new job's manifest"))?;
+        let start = new
+            .start
+            .as_ref()
+            .ok_or_else(|| to_error(&"not specified in the new job's manifest"))?;
         if JobHash::from_canonical(manifest).to_string() != start.job {
-            return Err(StartError(format!("the supplied manifest does not belong to job {}", start.job)));
+            return Err(StartError(format!(
+                "the supplied manifest does not belong to job {}",
+                start.job
+            )));
         }
         let text = std::str::from_utf8(manifest).map_err(|e| to_error(&e))?;
         let job = Job::from_canonical(text).map_err(|e| to_error(&e))?;

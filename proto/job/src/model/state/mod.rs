@@ -304,7 +304,9 @@ impl ModelState {
             return Err(StateError("unknown format".into()));
         }
         if word(1) as usize != parameters || word(2) as usize != features {
-            return Err(StateError("the parameter or feature count does not match the job's model".into()));
+            return Err(StateError(
+                "the parameter or feature count does not match the job's model".into(),
+            ));
         }
         let mut floats = body.chunks_exact(4).map(|c| f32::from_le_bytes([c[0], c[1], c[2], c[3]]));
         let mut take = |n: usize| -> Vec<f32> { floats.by_ref().take(n).collect() };

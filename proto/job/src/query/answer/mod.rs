@@ -253,7 +253,9 @@ impl QuerySpec {
 
 impl<'a> AnswerRows<'a> {
     fn new(spec: &'a QuerySpec, accuracy: Accuracy) -> Result<Self, SpecError> {
-        let layout = spec.layout().ok_or_else(|| SpecError::new("tables", "the query has no sums, or too many"))?;
+        let layout = spec
+            .layout()
+            .ok_or_else(|| SpecError::new("tables", "the query has no sums, or too many"))?;
         let mut rounded = vec![None; layout.width];
         for (table, tally) in (0..).zip(&spec.tables) {
             let Some(sums) = Sums::new(spec, &layout, table) else { continue };
@@ -328,7 +330,8 @@ impl<'a> AnswerRows<'a> {
         let all = (0..).zip(&self.spec.tables).filter(|(_, tally)| tally.filter.is_none());
         let known = all.filter_map(|(table, _)| rows_of(table));
         let best = known.min_by(|a, b| a.noise_factor().total_cmp(&b.noise_factor()));
-        best.or_else(|| rows_of(0)).ok_or_else(|| SpecError::new("tables", "the query has no row count"))
+        best.or_else(|| rows_of(0))
+            .ok_or_else(|| SpecError::new("tables", "the query has no row count"))
     }
 
     /// Returns the labels of the group with index `number`, one per grouping key.

@@ -148,7 +148,8 @@ fn state_with_a_forged_evaluation_history_is_rejected() {
     assert!(
         error_after(&|s| {
             let parameters = s.parameters.clone();
-            s.evaluations.as_mut().unwrap().best = Some(BestEvaluation { evaluation: 0, parameters });
+            s.evaluations.as_mut().unwrap().best =
+                Some(BestEvaluation { evaluation: 0, parameters });
         })
         .contains("best")
     );

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::groups::{self, GroupSpec};
 use super::text::TextSpec;
-use super::{FeatureSpec, LabelSpec, LabelValues, ErrorCollector, SpecError};
+use super::{ErrorCollector, FeatureSpec, LabelSpec, LabelValues, SpecError};
 use crate::serde_defaults::is_default;
 
 /// Maximum length of a column name or listed value, in bytes.
@@ -233,7 +233,8 @@ impl DataSpec {
         errors.check(groups::check(self));
         if let Some(text) = &self.text {
             errors.check(text.validate(self));
-            let problem = "does not apply to text data: a time-to-event label needs tabular features";
+            let problem =
+                "does not apply to text data: a time-to-event label needs tabular features";
             errors.require(self.label.duration.is_none(), "data.label.duration", problem);
             errors.check(self.validate_persons(&BTreeSet::new()));
             return errors.into_result();

@@ -74,8 +74,8 @@ impl LabelFields {
                 )),
             },
             (None, None, None, false) => Err(format!(
-                "data.label: specify the label type of column {column:?}. Binary: {}. Multiclass: {}. Numeric: {}. Count: {}. Bounds are public: choose them from domain knowledge, not from the \
-                 data",
+                "data.label: specify the label type of column {column:?}. Binary: {}. Multiclass: {}. Numeric: {}. \
+                 Count: {}. Bounds are public: choose them from domain knowledge, not from the data",
                 example("positive = \"yes\""),
                 example("classes = [\"a\", \"b\", \"c\"]"),
                 example("min = 0, max = 250"),

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use tributary_secagg::MAX_ROSTER;
 
 use super::{
-    DataSpec, JobSpec, ErrorCollector, ModelSpec, PrivacySpec, SecureAggregationSpec, SpecError,
+    DataSpec, ErrorCollector, JobSpec, ModelSpec, PrivacySpec, SecureAggregationSpec, SpecError,
     TrainingSpec, check_agencies, defaults, derived_defaults::DefaultSettings,
 };
 

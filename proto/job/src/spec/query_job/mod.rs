@@ -11,8 +11,8 @@ use tributary_ledger::canonical_json;
 use super::derived_defaults::{CLIP_NORM, SAMPLING_RATE};
 use super::privacy::default_statistics_noise;
 use super::{
-    DataSpec, JobSpec, MAX_DESCRIPTION_CHARS, ErrorCollector, ModelSpec, OmittedSettings, PrivacyMode,
-    PrivacySpec, SecureAggregationSpec, SpecError, TrainingSpec, printable,
+    DataSpec, ErrorCollector, JobSpec, MAX_DESCRIPTION_CHARS, ModelSpec, OmittedSettings,
+    PrivacyMode, PrivacySpec, SecureAggregationSpec, SpecError, TrainingSpec, printable,
 };
 use crate::query::QuerySpec;
 use crate::serde_defaults::is_default;

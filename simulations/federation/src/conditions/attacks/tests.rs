@@ -185,7 +185,10 @@ fn invalid_attack_error_names_the_field() {
         ("kind = \"scale\"\nshare = 0.2\nnoise = 1.0", "attacks.noise: does not apply"),
         ("kind = \"free-rider\"\nshare = 0.2\nnoise = -1.0", "attacks.noise: must be between"),
         ("kind = \"flip-labels\"\nshare = 0.2\nfrom = 1", "attacks.to: specify a label"),
-        ("kind = \"flip-labels\"\nshare = 0.2\nfrom = 1\nto = 2", "attacks.to: \"2\" is not one of"),
+        (
+            "kind = \"flip-labels\"\nshare = 0.2\nfrom = 1\nto = 2",
+            "attacks.to: \"2\" is not one of",
+        ),
         (&format!("{backdoor}{{ x9 = 1 }}"), "attacks.trigger: \"x9\" is not a feature"),
         (&format!("{backdoor}{{}}"), "attacks.trigger: specify at least one column and value"),
         (&format!("{backdoor}{{ x1 = 1 }}\npoisoned = 0.0"), "attacks.poisoned"),

@@ -224,7 +224,10 @@ impl<'a> Federation<'a> {
         let is_first_round = self.round_millis.is_empty();
         let mut on_progress = |count: usize| {
             if is_first_round {
-                on_status(&format!("agencies are computing the first round: {count} of {}", tasks.len()));
+                on_status(&format!(
+                    "agencies are computing the first round: {count} of {}",
+                    tasks.len()
+                ));
             }
         };
         let inputs = workers::AttemptInputs {
@@ -272,8 +275,9 @@ impl<'a> Federation<'a> {
         let next = job.apply(&self.state, sum, summands).map_err(|e| federation_error(&e))?;
         if !next.is_finite() {
             let round = self.state.completed;
-            let text =
-                format!("round {round}: the model's parameters became NaN or infinite; lower the learning rate");
+            let text = format!(
+                "round {round}: the model's parameters became NaN or infinite; lower the learning rate"
+            );
             return Err(SimulationError::Federation(text));
         }
         let sum = operation.pack(&operation.to_lanes(sum));

@@ -192,8 +192,9 @@ pub fn load_tables(
         let read = Dataset::load_csv(&setup.data.train(name), &setup.job.data, &assets);
         read.map_err(|e| SimulationError::Data(format!("{name}: {e}")))
     };
-    let on_progress =
-        |count| on_status(&format!("agencies are reading their tables: {count} of {}", names.len()));
+    let on_progress = |count| {
+        on_status(&format!("agencies are reading their tables: {count} of {}", names.len()))
+    };
     parallel::map(parallel::cores(), names, read, on_progress).into_iter().collect()
 }
 

@@ -43,7 +43,8 @@ pub(super) fn assign_rows(
     let train = training_units(rows, spare_keys, test_share, seed);
     if test_share > 0.0 && train.len() == unit_count {
         return Err(format!(
-            "none of the {unit_count} {unit_name} can be held out: raise test_share, use fewer agencies, or name a test table"
+            "none of the {unit_count} {unit_name} can be held out: raise test_share, use fewer agencies, or name a \
+             test table"
         ));
     }
     if train.len() < agencies {

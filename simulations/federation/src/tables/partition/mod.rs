@@ -166,7 +166,8 @@ impl PartitionSection {
             if is_unsupported_folder {
                 let path = path.display();
                 return Err(format!(
-                    "partition: {path}: a table must be one file (such as CSV, Parquet or Excel), a folder of Parquet files or, for a job on texts, a folder of documents"
+                    "partition: {path}: a table must be one file (such as CSV, Parquet or Excel), a folder of Parquet \
+                     files or, for a job on texts, a folder of documents"
                 ));
             }
         }
@@ -236,7 +237,9 @@ impl Partition {
         if let PartitionRule::Column { column } = &self.by
             && let Some(assignments) = rows.describe_mismatches(&destination, agencies)
         {
-            on_note(format!("values of {column:?} that differ from the name of their assigned agency: {assignments}"));
+            on_note(format!(
+                "values of {column:?} that differ from the name of their assigned agency: {assignments}"
+            ));
         }
         let mut reader = TextTable::open(&table)?;
         let paths = agencies.iter().map(|agency| root.train(agency));

@@ -121,7 +121,9 @@ impl UserTables {
         let absolute = |path: &Path| path.canonicalize().map_err(SimulationError::io(path));
         if absolute(&self.root)? == absolute(to.root())? {
             let path = self.root.display();
-            let text = format!("{path}: the converted copies would overwrite your input tables: choose another --out");
+            let text = format!(
+                "{path}: the converted copies would overwrite your input tables: choose another --out"
+            );
             return Err(SimulationError::Data(text));
         }
         let to = if is_split {

@@ -145,7 +145,10 @@ fn settings_resolve_formats_that_cannot_be_detected() {
     }
     let thousands = "größe;stadt;zahl;ereignis;tage\n1;Ulm;1.204;1;3\n2;Ulm;950;0;4\n";
     let problem = read_as(thousands, "").unwrap_err();
-    assert!(problem.contains("column \"zahl\": the separator in 1,234 or 1.234 may be a thousands"), "{problem}");
+    assert!(
+        problem.contains("column \"zahl\": the separator in 1,234 or 1.234 may be a thousands"),
+        "{problem}"
+    );
     assert!(problem.ends_with("in the scenario, under [tables]"), "{problem}");
     for (mark, number) in [(",", ",1204,"), (".", ",1.204,")] {
         let table = read_as(thousands, &format!("decimal = \"{mark}\"")).unwrap();

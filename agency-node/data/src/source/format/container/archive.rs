@@ -85,7 +85,10 @@ pub(in crate::source) fn unpack(
         error => decompression_error(file_kind, error.into()),
     })?;
     let wrong_size = || {
-        decompression_error(file_kind, io::Error::other("an archive member does not have its declared size"))
+        decompression_error(
+            file_kind,
+            io::Error::other("an archive member does not have its declared size"),
+        )
     };
     let mut remaining = member.size();
     loop {

@@ -214,7 +214,8 @@ impl<R: Read> Table for CsvTable<R> {
         }
         if found == RecordStatus::Unquoted {
             row.set_defect(Defect::Malformed(
-                "the row has no quoted field, unlike every row at registration, so it looks like part of a multi-line field: put the row's text fields in quotation marks",
+                "the row has no quoted field, unlike every row at registration, so it looks like part of a multi-line \
+                 field: put the row's text fields in quotation marks",
             ));
             return Ok(true);
         }

@@ -109,7 +109,9 @@ impl Field {
         let first = first.ok_or_else(|| problem("`start` must be at least 1"))?;
         let end = match (end, width.map(|width| first.saturating_add(width))) {
             (Some(end), Some(by_width)) if end != by_width => {
-                return Err(problem("`end` and `width` disagree; `end` is the field's last position"));
+                return Err(problem(
+                    "`end` and `width` disagree; `end` is the field's last position",
+                ));
             }
             (Some(end), _) | (_, Some(end)) => end,
             (None, None) => return Err(problem("`end` or `width` is required")),

@@ -33,8 +33,8 @@ const MAX_DEPTH: usize = 16;
 const I64_LIMIT: f64 = 9_223_372_036_854_775_808.0;
 
 /// The message for column-oriented JSON, which pandas writes by default.
-const BY_COLUMNS: &str = "column-oriented JSON (one object with whole columns) is not supported: JSON lines have an object per record, as pandas' \
- `to_json(orient=\"records\", lines=True)` writes them";
+const BY_COLUMNS: &str = "column-oriented JSON (one object with whole columns) is not supported: JSON lines have an \
+    object per record, as pandas' `to_json(orient=\"records\", lines=True)` writes them";
 
 /// A table of JSON lines.
 pub struct JsonLines<R> {
@@ -167,8 +167,8 @@ impl<R: Read> Table for JsonLines<R> {
             row.start(self.line, self.columns.width);
             row.set_defect(Defect::Malformed(match text {
                 [b'['] | [b'[', b' ' | b'{', ..] | [b'{'] => {
-                    "a multi-line JSON value or a top-level array is not supported: JSON lines have an object per line, as \
-                     `jq -c '.[]'` or pandas' `to_json(orient=\"records\", lines=True)` write them"
+                    "a multi-line JSON value or a top-level array is not supported: JSON lines have an object per \
+                     line, as `jq -c '.[]'` or pandas' `to_json(orient=\"records\", lines=True)` write them"
                 }
                 _ if std::str::from_utf8(text).is_err() => NOT_UTF8,
                 _ => "not a JSON object with unique keys",

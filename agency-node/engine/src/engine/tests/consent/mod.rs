@@ -521,7 +521,10 @@ fn unreadable_dataset_defers_an_approved_job_when_offered_and_when_running() {
     set_version(&fixture, Err("/srv/d.csv: no such file"));
     assert_eq!(text(&fixture.answer()), "the dataset cannot be read now");
     let note = fixture.federation.notes.last().unwrap();
-    assert!(note.starts_with("job toy is deferred: the dataset d cannot be read now: /srv/d"), "{note}");
+    assert!(
+        note.starts_with("job toy is deferred: the dataset d cannot be read now: /srv/d"),
+        "{note}"
+    );
     assert_eq!(fixture.federation.reconsider(0), [], "the deferral is sent only once");
     set_version(&fixture, Ok("v1"));
     assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);

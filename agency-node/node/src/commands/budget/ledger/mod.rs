@@ -378,7 +378,8 @@ pub(crate) fn read_lines(path: &Path) -> anyhow::Result<Vec<String>> {
 
 fn parse_entries(lines: &[String]) -> anyhow::Result<Vec<Entry>> {
     let entry = |(i, line): (usize, &String)| {
-        serde_json::from_str(line).with_context(|| format!("line {} is not a budget ledger entry", i + 1))
+        serde_json::from_str(line)
+            .with_context(|| format!("line {} is not a budget ledger entry", i + 1))
     };
     lines.iter().enumerate().map(entry).collect()
 }

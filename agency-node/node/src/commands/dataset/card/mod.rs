@@ -73,7 +73,8 @@ pub(super) async fn run_card_action(
     }
     let card = DatasetCard::from_canonical(text)?;
     let (version, date) = (card.facts.version, &card.facts.date);
-    let heading = format!("{name}: card version {version}, dated {date}, hash {}", short_hash(text));
+    let heading =
+        format!("{name}: card version {version}, dated {date}, hash {}", short_hash(text));
     if action.show {
         print!("# {heading}\n{}", card.to_toml()?)
     } else {

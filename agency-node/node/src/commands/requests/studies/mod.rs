@@ -228,7 +228,9 @@ pub(super) async fn submit_for_study(
             offered.with_case(context, |case| case.check_approval(policy, prior_consent, signed));
         let validity = validity.map_err(|error| error.to_string());
         Ok(match offered.status(context, consent) {
-            StudyStatus::Approved { grounds: ApprovalBasis::Study { .. }, .. } => Effect::Authorises,
+            StudyStatus::Approved { grounds: ApprovalBasis::Study { .. }, .. } => {
+                Effect::Authorises
+            }
             StudyStatus::Approved { grounds, .. } => {
                 Effect::Unnecessary(format!("the request needs no approval: {grounds}"))
             }
@@ -245,14 +247,16 @@ pub(super) async fn submit_for_study(
     let note = note.await?;
     if let Some(project) = study.charter_project() {
         let receipt_text = format!(
-            "{steward} approved the project {project} ({}) with {dataset} until {expires}: its jobs may spend epsilon {} in total",
+            "{steward} approved the project {project} ({}) with {dataset} until {expires}: its jobs may spend epsilon \
+             {} in total",
             offered.short_hash(),
             study.epsilon
         );
         return Ok(ApprovalReceipt { summary: receipt_text, note });
     }
     let receipt_text = format!(
-        "{steward} approved the study {} ({}) on {dataset}, {} version, until {expires}: its jobs may spend epsilon {} in total{}",
+        "{steward} approved the study {} ({}) on {dataset}, {} version, until {expires}: its jobs may spend epsilon \
+         {} in total{}",
         study.title,
         offered.short_hash(),
         if any_version { "every" } else { "this" },

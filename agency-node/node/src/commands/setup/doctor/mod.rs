@@ -152,7 +152,12 @@ impl NodeDiagnostics<'_> {
                 report.problem("trainer", problem, edit_command(&self.dir.config_file()));
             }
             Err(problem) => {
-                report.note("trainer", format!("models that need a separate trainer cannot be trained here: {problem}"));
+                report.note(
+                    "trainer",
+                    format!(
+                        "models that need a separate trainer cannot be trained here: {problem}"
+                    ),
+                );
             }
         }
     }

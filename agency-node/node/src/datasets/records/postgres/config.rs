@@ -151,7 +151,8 @@ impl Config {
         }
         let Some(variable) = &self.password_env else { return Ok(None) };
         let password = std::env::var(variable);
-        let password = password.map_err(|_| format!("the environment variable {variable} is not set"))?;
+        let password =
+            password.map_err(|_| format!("the environment variable {variable} is not set"))?;
         Ok(Some(Zeroizing::new(password)))
     }
 }

@@ -133,7 +133,8 @@ impl Snapshot {
         chunk.clear();
         (&mut *file).take(length).read_to_end(chunk)?;
         let decrypted = self.key.open_in_place(Nonce::from(&nonce), Aad::empty(), chunk);
-        let plaintext_len = decrypted.map_err(|_| io::Error::other("the file has been modified"))?.len();
+        let plaintext_len =
+            decrypted.map_err(|_| io::Error::other("the file has been modified"))?.len();
         chunk.truncate(plaintext_len);
         Ok((u64::from_le_bytes(rows), at + 8 + 8 + NONCE_LEN as u64 + length))
     }

@@ -78,7 +78,9 @@ async fn listen(
         ..ServerOptions::default()
     };
     let sessions = Sessions { events, limits: federation.limits(), job: federation.job() };
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("cannot listen on a loopback port")?;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+        .await
+        .context("cannot listen on a loopback port")?;
     let address = listener.local_addr()?;
     let shutdown = async move {
         // A dropped sender also means shutdown.

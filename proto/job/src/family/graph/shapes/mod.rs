@@ -3,8 +3,8 @@
 //! A value is a network input or the output of a step, and a tensor is a named weight. Steps are identified by the
 //! index of their output value. Jobs are untrusted, so sizes are `u64` with checked arithmetic.
 
-mod reshaping;
 mod products;
+mod reshaping;
 mod windows;
 
 use std::collections::{BTreeMap, BTreeSet};

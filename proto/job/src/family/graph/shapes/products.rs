@@ -81,7 +81,9 @@ pub(super) fn embedding(step: &Embedding, scope: &Scope<'_>) -> ShapeResult {
 pub(super) fn matmul(step: &Matmul, scope: &Scope<'_>) -> ShapeResult {
     let (x, y) = (scope.shape(step.x)?, scope.shape(step.y)?);
     let ([batch_dims @ .., n, k], [y_batch_dims @ .., y_rows, m]) = (x, y) else {
-        return Err(format!("needs operands of shapes [.., n, k] and [.., k, m], not {x:?} and {y:?}"));
+        return Err(format!(
+            "needs operands of shapes [.., n, k] and [.., k, m], not {x:?} and {y:?}"
+        ));
     };
     if k != y_rows {
         return Err(format!(
@@ -118,7 +120,9 @@ pub(super) fn attention(step: &Attention, scope: &Scope<'_>) -> ShapeResult {
         Some(mask) => {
             let mask = scope.shape(mask)?;
             if broadcast(mask, &scores)? != scores {
-                return Err(format!("a mask of shape {mask:?} does not match attention scores of shape {scores:?}"));
+                return Err(format!(
+                    "a mask of shape {mask:?} does not match attention scores of shape {scores:?}"
+                ));
             }
         }
         None if step.adds_mask => {
@@ -138,12 +142,17 @@ pub(super) fn recurrent(step: &Recurrent, scope: &Scope<'_>) -> ShapeResult {
     let (rows, width) = match state {
         [rows, width] if width.checked_mul(gates) == Some(*rows) => (rows, width),
         _ => {
-            return Err(format!("`state_weight` has shape {state:?}, expected [{gates} * width, width]"));
+            return Err(format!(
+                "`state_weight` has shape {state:?}, expected [{gates} * width, width]"
+            ));
         }
     };
     let input = scope.tensor(&step.input_weight)?;
     if input != [*rows, *in_features] {
-        return Err(format!("`input_weight` has shape {input:?}, expected {:?}", [rows, in_features]));
+        return Err(format!(
+            "`input_weight` has shape {input:?}, expected {:?}",
+            [rows, in_features]
+        ));
     }
     scope.check_tensors([&step.input_bias, &step.state_bias], &[*rows])?;
     Ok(vec![*n, *time_steps, *width])

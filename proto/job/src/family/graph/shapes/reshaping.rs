@@ -18,7 +18,9 @@ pub(super) fn map(step: &Map, scope: &Scope<'_>) -> ShapeResult {
     let given = step.with.len();
     if !(min..=max).contains(&given) {
         let wanted = if min == max { min.to_string() } else { format!("{min} or {max}") };
-        return Err(format!("`with` has length {given}, but this function requires length {wanted}"));
+        return Err(format!(
+            "`with` has length {given}, but this function requires length {wanted}"
+        ));
     }
     Ok(scope.shape(step.x)?.to_vec())
 }

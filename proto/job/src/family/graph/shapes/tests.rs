@@ -144,7 +144,10 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
             json!({ "size": [3, 3], "padding": [2, 1] }),
             "`padding` must be at most half of the window size",
         ),
-        (json!({ "size": [3, 3], "without_padding": true }), "applies only to mean pooling: remove it"),
+        (
+            json!({ "size": [3, 3], "without_padding": true }),
+            "applies only to mean pooling: remove it",
+        ),
         (json!({ "to": [5, 7], "size": [2, 2] }), "leave out either `to` or all of `size`"),
         (json!({ "to": [5, 0] }), "[5, 0] has a dimension of size 0"),
     ] {
@@ -393,7 +396,10 @@ fn elementwise_steps_broadcast_and_validate_their_operands() {
     assert_shape(x, &[], json!({ "op": "constant", "shape": [2, 3], "values": [1.5] }), &[2, 3]);
     assert_shape(x, &[], json!({ "op": "constant", "shape": [], "values": [1.5] }), &[]);
     for (step, expected) in [
-        (json!({ "op": "map", "x": 0, "f": "pow" }), "`with` has length 0, but this function requires length 1"),
+        (
+            json!({ "op": "map", "x": 0, "f": "pow" }),
+            "`with` has length 0, but this function requires length 1",
+        ),
         (json!({ "op": "map", "x": 0, "f": "clamp" }), "this function requires length 1 or 2"),
         (
             json!({ "op": "map", "x": 0, "f": "relu", "with": [1.0] }),
@@ -492,7 +498,10 @@ fn forward_references_and_unused_parts_are_rejected() {
     let (_, problem) = shape_error(json!([]), &[]);
     assert!(problem.contains("the network has no steps"), "{problem}");
     let (field, problem) = shape_error(json!([relu(0)]), &[("w", &[3])]);
-    assert_eq!((&*field, &*problem), ("model.tensors", "\"w\" is not used by any step: remove the tensor"));
+    assert_eq!(
+        (&*field, &*problem),
+        ("model.tensors", "\"w\" is not used by any step: remove the tensor")
+    );
     let (field, problem) = shape_error(json!([relu(0)]), &[("w", &[3, 0])]);
     assert_eq!((&*field, &*problem), ("model.tensors", "\"w\": [3, 0] has a dimension of size 0"));
     for (shape, expected) in [

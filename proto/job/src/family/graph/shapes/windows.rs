@@ -17,7 +17,9 @@ pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
     let (x, weight) = (scope.shape(step.x)?, scope.tensor(&step.weight)?);
     // The weight is `[out, in / groups, ..]`, or `[in, out / groups, ..]` for a transposed convolution.
     let [first, second, kernel @ ..] = weight else {
-        return Err(format!("`weight` has shape {weight:?}, expected [out, channels / groups, ..]"));
+        return Err(format!(
+            "`weight` has shape {weight:?}, expected [out, channels / groups, ..]"
+        ));
     };
     let ([n, channels], sizes) = split_spatial(x, kernel.len())?;
     let per_axis =
@@ -27,7 +29,9 @@ pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
     let padding = per_axis("padding", &step.padding, 0)?;
     let output_padding = per_axis("output_padding", &step.output_padding, 0)?;
     if !step.transposed && !step.output_padding.is_empty() {
-        return Err("`output_padding` applies only to transposed convolutions: remove it".to_owned());
+        return Err(
+            "`output_padding` applies only to transposed convolutions: remove it".to_owned()
+        );
     }
     let groups = u64::from(step.groups);
     let (in_channels, out_channels) = if step.transposed {
@@ -140,7 +144,9 @@ fn pooled_size(input_size: u64, [size, stride, padding]: [u64; 3], ceil: bool) -
 pub(super) fn resize(step: &Resize, scope: &Scope<'_>) -> ShapeResult {
     let (batch_and_channels, _) = split_spatial(scope.shape(step.x)?, step.to.len())?;
     if step.align_corners && step.f == Interpolation::Nearest {
-        return Err("`align_corners` does not apply to `nearest`: remove `align_corners`".to_owned());
+        return Err(
+            "`align_corners` does not apply to `nearest`: remove `align_corners`".to_owned()
+        );
     }
     if step.f == Interpolation::Cubic && step.to.len() != 2 {
         return Err("`cubic` requires two spatial dimensions: use `linear`".to_owned());

@@ -5,16 +5,16 @@
 //! interact. `shapes` validates the steps.
 
 mod elementwise;
-mod reshaping;
 mod products;
+mod reshaping;
 mod windows;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use elementwise::*;
-pub use reshaping::*;
 pub use products::*;
+pub use reshaping::*;
 pub use windows::*;
 
 /// The index of a value, from 0: first the inputs, then each step's output. A step can read only earlier values.

@@ -43,9 +43,9 @@ impl Shape {
         let values = pixels.saturating_mul(u64::from(self.channels));
         match (self.channels, values) {
             (1 | 3, 1..=MAX_VALUES) => Ok(()),
-            (1 | 3, _) => {
-                Err(format!("the product of width, height and channels must be between 1 and {MAX_VALUES}"))
-            }
+            (1 | 3, _) => Err(format!(
+                "the product of width, height and channels must be between 1 and {MAX_VALUES}"
+            )),
             _ => Err("channels must be 1 (grey) or 3 (red, green, blue)".into()),
         }
     }
