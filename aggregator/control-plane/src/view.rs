@@ -20,7 +20,7 @@ use crate::project_file::{GROUP_PREFIX, Project};
 pub const LOCAL: &str = "local";
 
 /// The placeholder for a hidden job's identifier in a message.
-const HIDDEN_JOB: &str = "(hidden by project isolation)";
+const HIDDEN_JOB: &str = "(name hidden)";
 
 /// The aggregator's state, filtered for one viewer.
 #[derive(Clone)]

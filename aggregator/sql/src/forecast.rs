@@ -1,8 +1,8 @@
 //! Predicts a query's privacy cost and accuracy before it is submitted.
 
 use tributary_dp::{DpError, Release};
-use tributary_job::Version;
 use tributary_job::query::{Accuracy, QuerySpec};
+use tributary_job::{Version, Wording};
 
 use crate::Cost;
 
@@ -17,6 +17,8 @@ const Z_95: f64 = 1.96;
 pub struct Forecast {
     /// A description of the query and of the data that leaves each agency.
     pub description: Vec<String>,
+    /// The same description in the fixed wording of the JSON output.
+    pub legacy_description: Vec<String>,
     /// The privacy cost to each agency.
     pub cost: Cost,
     /// The example group sizes, in rows.
@@ -45,7 +47,8 @@ impl Forecast {
         let names = spec.answer.columns.iter().enumerate();
         let widths = names.map(|(index, output)| (output.name.clone(), column_widths(index)));
         Ok(Self {
-            description: spec.describe_query(),
+            description: spec.describe_query(Wording::Standard),
+            legacy_description: spec.describe_query(Wording::Legacy),
             cost: Cost::from_release(release)?,
             group_sizes: EXAMPLE_GROUP_SIZES,
             widths: widths.filter(|(_, widths)| widths.iter().any(Option::is_some)).collect(),

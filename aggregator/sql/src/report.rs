@@ -64,7 +64,7 @@ pub fn forecast(forecast: &Forecast) -> Value {
         )
     });
     json!({
-        "releases": forecast.description,
+        "releases": forecast.legacy_description,
         "epsilon": forecast.cost.epsilon,
         "delta": DELTA,
         "widths": widths.collect::<Vec<_>>(),

@@ -137,7 +137,7 @@ fn unit_bin_width_is_suggested_as_plain_floor() {
 fn conditions_compile_to_the_expected_filters() {
     let filter = |text: &str| {
         let spec = compile_valid(&format!("SELECT COUNT(*) FROM flights WHERE {text}"));
-        spec.describe_condition(spec.filter.as_ref().unwrap())
+        spec.describe_condition(spec.filter.as_ref().unwrap(), tributary_job::Wording::Legacy)
     };
     for (text, description) in [
         (
@@ -157,6 +157,7 @@ fn conditions_compile_to_the_expected_filters() {
         ("dep_delay IS NOT NULL", "not (dep_delay is missing)"),
         ("dep_delay IS NOT DISTINCT FROM NULL", "dep_delay is missing"),
         ("origin IS DISTINCT FROM 'JFK'", "not (origin is JFK and not (origin is missing))"),
+        // In the legacy wording, "anything is" means a condition that is always true.
         ("TRUE", "anything is"),
         // The numeric values of a text column are compared as numbers, even if the column has other values too.
         ("grade BETWEEN 2 AND 10", "grade is 10, 12, 2, 9 and grade is 1, 10, 2, 9"),
@@ -507,7 +508,7 @@ proptest! {
             // Validation may reject a compiled query as too large, but must not panic.
             let _ = spec.validate();
             prop_assert!(spec.layout().is_some(), "{text}");
-            spec.describe_query();
+            spec.describe_query(tributary_job::Wording::Standard);
         }
     }
 

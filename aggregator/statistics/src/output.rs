@@ -68,7 +68,7 @@ impl AnalysisOutput {
                     .to_owned()
             }
         };
-        let release_descriptions = query.describe(&agencies);
+        let release_descriptions = query.describe(&agencies, tributary_job::Wording::Standard);
         report.json.insert("releases".to_owned(), json!(release_descriptions));
         report
             .sections

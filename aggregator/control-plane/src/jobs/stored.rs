@@ -85,7 +85,7 @@ pub(super) async fn read_topic(store: &Store, id: &str, text: &str) -> Result<To
 }
 
 fn topic(spec: &JobSpec) -> Topic {
-    Topic { dataset: spec.dataset.clone(), purpose: spec.purpose().into_owned() }
+    Topic { dataset: spec.dataset.clone(), purpose: spec.legacy_purpose().into_owned() }
 }
 
 fn parse(row: &Job) -> Result<JobSpec, DamagedJob> {

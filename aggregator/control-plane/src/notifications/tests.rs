@@ -174,7 +174,7 @@ async fn removed_member_gets_no_notifications_about_the_project() {
     assert_eq!(fixture.inbox_texts(ADA).await, ["Your job secret-1 has failed: no luck"]);
     assert_eq!(
         fixture.inbox_texts(EVE).await,
-        ["Your job outside has failed: it waited for (hidden by project isolation)"]
+        ["Your job outside has failed: it waited for (name hidden)"]
     );
     let (project, remove) = (Text::clipped("delays"), vec![Text::clipped(ADA)]);
     apply_change(&fixture.store, ProjectChange::Members { project, add: Vec::new(), remove })

@@ -71,7 +71,9 @@ impl Reader {
                     }
                 },
                 _ => {
-                    return Err(fail("the column is categorical, but a numeric column is required"));
+                    return Err(fail(
+                        "the column is categorical, but a numeric column is required",
+                    ));
                 }
             }
         }

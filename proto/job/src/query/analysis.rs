@@ -81,7 +81,10 @@ impl QuerySpec {
         let shape = self.analysis_shape(agencies).ok().flatten()?;
         let mut lines = analysis.method().describe(&context);
         lines.extend(self.filter.iter().map(|filter| {
-            format!("Only rows where {} are used.", self.describe_condition(filter))
+            format!(
+                "Only rows where {} are used.",
+                self.describe_condition(filter, crate::Wording::Standard)
+            )
         }));
         if analysis.method().singles_out_agencies() {
             lines.push("The result has an estimate for each agency, beside its name.".to_owned());

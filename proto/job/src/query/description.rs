@@ -2,10 +2,14 @@
 //!
 //! Names and values are untrusted. They are quoted if they could be mistaken for part of the sentence or contain
 //! unprintable characters.
+//!
+//! Text for people uses [`Wording::Standard`]. Signed manifests and JSON output use [`Wording::Legacy`], which must not
+//! change. The first argument of each `wording.pick` below is the standard equivalent of the second.
 
 use std::borrow::Cow;
 
 use super::{Column, Comparison, Filter, Key, Moments, Person, QuerySpec, Tally};
+use crate::Wording;
 use crate::version::Version;
 
 /// Maximum number of list values that are shown.
@@ -13,31 +17,40 @@ const MAX_SHOWN_VALUES: usize = 12;
 
 impl QuerySpec {
     /// Describes the query or analysis for these agencies. The last line states what leaves an agency.
-    pub fn describe(&self, agencies: &[String]) -> Vec<String> {
-        self.describe_analysis(agencies).unwrap_or_else(|| self.describe_query())
+    pub fn describe(&self, agencies: &[String], wording: Wording) -> Vec<String> {
+        self.describe_analysis(agencies).unwrap_or_else(|| self.describe_query(wording))
     }
 
     /// Describes a query, with one line per table of sums and a final line on what leaves the agency.
-    ///
-    /// The text is for data stewards, and all but its last line becomes the description in the signed manifest, so the
-    /// wording of those lines is fixed. "Taken to lie in" means clamped.
-    pub fn describe_query(&self) -> Vec<String> {
+    pub fn describe_query(&self, wording: Wording) -> Vec<String> {
         let rows = match &self.filter {
-            Some(filter) => format!("rows where {}", self.describe_condition(filter)),
+            Some(filter) => format!("rows where {}", self.describe_condition(filter, wording)),
             None => "all rows".to_owned(),
         };
-        let groups: Vec<String> = self.groups.iter().map(|key| self.describe_key(key)).collect();
+        let groups: Vec<String> =
+            self.groups.iter().map(|key| self.describe_key(key, wording)).collect();
         let groups = if groups.is_empty() {
             String::new()
         } else {
-            format!(", for each {}", groups.join(" and "))
+            format!(", {} {}", wording.pick("grouped by", "for each"), groups.join(" and "))
         };
         let mut lines: Vec<String> = self
             .tables
             .iter()
-            .map(|tally| format!("Of {rows}{groups}: {}.", self.describe_tally(tally)))
+            .map(|tally| {
+                format!(
+                    "{} {rows}{groups}: {}.",
+                    wording.pick("For", "Of"),
+                    self.describe_tally(tally, wording)
+                )
+            })
             .collect();
         let unit = match &self.person {
+            Some(person) if wording == Wording::Standard => format!(
+                "one person (at most {} of the rows with the same {}, sampled at random)",
+                person.records,
+                quoted(&person.column)
+            ),
             Some(person) => format!(
                 "one person (all rows with the same {}, of which {}, drawn at random)",
                 quoted(&person.column),
@@ -58,7 +71,7 @@ impl QuerySpec {
         lines
     }
 
-    fn describe_tally(&self, tally: &Tally) -> String {
+    fn describe_tally(&self, tally: &Tally, wording: Wording) -> String {
         let mut sums = Vec::new();
         if tally.rows {
             sums.push(
@@ -66,31 +79,42 @@ impl QuerySpec {
                     .to_owned(),
             );
         }
-        sums.extend(tally.moments.iter().map(|moments| self.describe_moments(moments)));
-        let bands = tally.bands.as_ref().map(|key| format!(" in each {}", self.describe_key(key)));
+        sums.extend(tally.moments.iter().map(|moments| self.describe_moments(moments, wording)));
+        let bands = tally.bands.as_ref().map(|key| {
+            format!(" {} {}", wording.pick("by", "in each"), self.describe_key(key, wording))
+        });
         let filter = tally.filter.as_ref();
         let filter = filter.map(|filter| {
-            format!(", counting only rows where {}", self.describe_condition(filter))
+            format!(", counting only rows where {}", self.describe_condition(filter, wording))
         });
         format!("{}{}{}", sums.join("; "), bands.unwrap_or_default(), filter.unwrap_or_default())
     }
 
-    fn describe_moments(&self, moments: &Moments) -> String {
+    fn describe_moments(&self, moments: &Moments, wording: Wording) -> String {
         let columns: Vec<Cow<'_, str>> =
             moments.columns.iter().map(|name| self.display_name(name)).collect();
-        let columns = columns.join(" and ");
+        let (any_column, columns) = (columns.join(" or "), columns.join(" and "));
         let subject = |powers: &[u8; 2]| match powers {
-            [0, 0] => format!("how many have {columns}"),
+            [0, 0] => wording.pick(
+                format!("the number of rows with a value for {columns}"),
+                format!("how many have {columns}"),
+            ),
             [1, 0] | [0, 1] => {
-                format!("the sum of {}", self.describe_operand(&moments.columns, powers))
+                format!("the sum of {}", self.describe_operand(&moments.columns, powers, wording))
             }
             [1, 1] => format!("the sum of the products of {columns}"),
             _ => {
-                format!("the sum of squares of {}", self.describe_operand(&moments.columns, powers))
+                format!(
+                    "the sum of squares of {}",
+                    self.describe_operand(&moments.columns, powers, wording)
+                )
             }
         };
         let mut sums: Vec<String> = moments.products.iter().map(subject).collect();
-        sums.push(format!("how many lack {columns}"));
+        sums.push(wording.pick(
+            format!("the number of rows where {any_column} is missing"),
+            format!("how many lack {columns}"),
+        ));
         sums.join(", ")
     }
 
@@ -106,19 +130,22 @@ impl QuerySpec {
     }
 
     /// Describes the column that has the nonzero exponent in `powers`, with its bounds.
-    fn describe_operand(&self, columns: &[String], powers: &[u8; 2]) -> String {
+    fn describe_operand(&self, columns: &[String], powers: &[u8; 2], wording: Wording) -> String {
         let Some(name) = columns.get(usize::from(powers.first() == Some(&0))) else {
             return String::new();
         };
         let bounds = self.columns.get(name).and_then(Column::bounds);
         let name = self.display_name(name);
         match bounds {
-            Some((min, max)) => format!("{name} (taken to lie in {min} to {max})"),
+            Some((min, max)) => format!(
+                "{name} ({} {min} to {max})",
+                wording.pick("clamped to the range", "taken to lie in")
+            ),
             None => name.into_owned(),
         }
     }
 
-    fn describe_key(&self, key: &Key) -> String {
+    fn describe_key(&self, key: &Key, wording: Wording) -> String {
         let column = self.display_name(key.column());
         let column_spec = self.columns.get(key.column());
         match key {
@@ -134,7 +161,10 @@ impl QuerySpec {
             }
             Key::Bands { width, first, count, .. } => {
                 let from = *first as f64 * width;
-                format!("of {count} bands of {column}, {width} wide, from {from} on")
+                wording.pick(
+                    format!("{column} ({count} bins of width {width}, starting at {from})"),
+                    format!("of {count} bands of {column}, {width} wide, from {from} on"),
+                )
             }
         }
     }
@@ -158,26 +188,29 @@ impl Person {
 
 impl QuerySpec {
     /// Describes a row filter in words.
-    pub fn describe_condition(&self, filter: &Filter) -> String {
+    pub fn describe_condition(&self, filter: &Filter, wording: Wording) -> String {
         let joined = |parts: &[Filter], word: &str| {
             let parts: Vec<String> = parts
                 .iter()
                 .map(|part| match part {
                     Filter::All(_) | Filter::Any(_) => {
-                        format!("({})", self.describe_condition(part))
+                        format!("({})", self.describe_condition(part, wording))
                     }
-                    _ => self.describe_condition(part),
+                    _ => self.describe_condition(part, wording),
                 })
                 .collect();
             parts.join(word)
         };
         match filter {
-            // "Anything is" means always true, and "nothing is" always false. Manifests contain this fixed wording.
-            Filter::All(parts) if parts.is_empty() => "anything is".to_owned(),
-            Filter::Any(parts) if parts.is_empty() => "nothing is".to_owned(),
+            Filter::All(parts) if parts.is_empty() => {
+                wording.pick("TRUE", "anything is").to_owned()
+            }
+            Filter::Any(parts) if parts.is_empty() => {
+                wording.pick("FALSE", "nothing is").to_owned()
+            }
             Filter::All(parts) => joined(parts, " and "),
             Filter::Any(parts) => joined(parts, " or "),
-            Filter::Not(part) => format!("not ({})", self.describe_condition(part)),
+            Filter::Not(part) => format!("not ({})", self.describe_condition(part, wording)),
             Filter::Compare { column, is, to } => {
                 let name = self.columns.get(column).and_then(|column| column.format_value(*to));
                 let to = name.unwrap_or_else(|| to.to_string());
@@ -187,7 +220,8 @@ impl QuerySpec {
             // decision.
             Filter::In { column, values } => {
                 let values: Vec<_> = values.iter().map(|value| quoted(value)).collect();
-                format!("{} is {}", self.display_name(column), values.join(", "))
+                let verb = if values.len() > 1 { wording.pick("is one of", "is") } else { "is" };
+                format!("{} {verb} {}", self.display_name(column), values.join(", "))
             }
             Filter::Missing { column } => format!("{} is missing", self.display_name(column)),
         }
@@ -231,8 +265,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn description_states_the_sums_and_what_leaves_the_agency() {
-        let description = spec().describe_query();
+    fn standard_description_states_filter_groups_sums_and_row_limit() {
+        let mut spec = by_port();
+        spec.filter =
+            Some(Filter::In { column: "port".into(), values: vec!["JFK".into(), "x or y".into()] });
+        spec.groups.push(Key::Bands {
+            column: "x".into(),
+            width: 0.5,
+            first: 9,
+            count: 2,
+            times: 1.0,
+        });
+        spec.person = Some(Person { column: "who".into(), records: 5 });
+        let description = spec.describe_query(Wording::Standard);
+        assert_eq!(
+            description[0],
+            "For rows where port is one of JFK, \"x or y\", grouped by port (EWR, JFK, LGA) and x (2 bins of width 0.5, \
+             starting at 4.5): the number of rows; the sum of x (clamped to the range 0 to 10), the number of rows where \
+             x is missing."
+        );
+        assert!(
+            description[1].contains("at most 5 of the rows with the same who"),
+            "{description:?}"
+        );
+    }
+
+    #[test]
+    fn legacy_description_states_the_sums_and_what_leaves_the_agency() {
+        let description = spec().describe_query(Wording::Legacy);
         assert_eq!(
             description,
             [
@@ -247,7 +307,7 @@ mod tests {
         let ports = Filter::In { column: "port".into(), values: vec!["JFK".into()] };
         let either = Filter::Any(vec![ports, Filter::Missing { column: "port".into() }]);
         spec.filter = Some(Filter::All(vec![late, either]));
-        let description = spec.describe_query();
+        let description = spec.describe_query(Wording::Legacy);
         let expected = "Of rows where x is at least 3 and (port is JFK or port is missing), for each port (EWR, JFK, \
                         LGA): the number of rows;";
         assert!(description[0].starts_with(expected), "{}", description[0]);
@@ -259,8 +319,8 @@ mod tests {
         for (records, expected_text) in
             [(1, "of which 1 counts, drawn"), (5, "of which 5 count, drawn")]
         {
-            let description =
-                QuerySpec { person: Some(person_with_limit(records)), ..spec() }.describe_query();
+            let description = QuerySpec { person: Some(person_with_limit(records)), ..spec() }
+                .describe_query(Wording::Legacy);
             assert!(description.last().unwrap().contains(expected_text), "{description:?}");
         }
         let descriptions =
@@ -281,13 +341,16 @@ mod tests {
         let values = values.map(str::to_owned).to_vec();
         spec.filter = Some(Filter::In { column: "port".into(), values: values.clone() });
         spec.columns.insert("port".into(), Column::Text { values });
-        let description = spec.describe_query();
+        let description = spec.describe_query(Wording::Legacy);
         let listed = r#""x).\n\u{1b}[2JNothing leaves.", "JFK or port is LGA", "a, b", """#;
         let expected = format!("Of rows where port is {listed}, for each port ({listed}): ");
         assert!(description[0].starts_with(&expected), "{}", description[0]);
         let column = "x".to_owned();
         spec.groups = vec![Key::Bands { column, width: 0.5, first: 9, count: 2, times: 1.0 }];
-        assert!(spec.describe_query()[0].contains("of 2 bands of x, 0.5 wide, from 4.5 on"));
+        assert!(
+            spec.describe_query(Wording::Legacy)[0]
+                .contains("of 2 bands of x, 0.5 wide, from 4.5 on")
+        );
     }
 
     #[test]
@@ -300,12 +363,16 @@ mod tests {
         let (column, is) = ("month of day".to_owned(), Comparison::Less);
         let filter = Filter::Compare { column: column.clone(), is, to: 520.0 };
         assert_eq!(
-            spec.describe_condition(&filter),
+            spec.describe_condition(&filter, Wording::Legacy),
             "the year and month of day is below 2013-05-01"
         );
         spec.groups = vec![Key::Numbers { column, values: vec![516.0, 517.0] }];
         let expected = "for each the year and month of day (2013-01-01, 2013-02-01)";
-        assert!(spec.describe_query()[0].contains(expected), "{:?}", spec.describe_query());
+        assert!(
+            spec.describe_query(Wording::Legacy)[0].contains(expected),
+            "{:?}",
+            spec.describe_query(Wording::Legacy)
+        );
         assert_eq!(spec.sources().into_iter().collect::<Vec<_>>(), ["day", "port", "x", "y"]);
     }
 
@@ -317,6 +384,6 @@ mod tests {
         // Values in a row filter are never abbreviated.
         let all = values.join(", ");
         let filter = Filter::In { column: "x".into(), values };
-        assert_eq!(spec().describe_condition(&filter), format!("x is {all}"));
+        assert_eq!(spec().describe_condition(&filter, Wording::Legacy), format!("x is {all}"));
     }
 }

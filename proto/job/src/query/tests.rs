@@ -202,6 +202,6 @@ proptest! {
             let total = vec![total.first().copied().unwrap_or(7); layout.len()];
             let _ = spec.answer(&total, Accuracy::exact(grid));
         }
-        spec.describe_query();
+        spec.describe_query(crate::Wording::Standard);
     }
 }

@@ -1,6 +1,6 @@
 //! Key epoch setup at the aggregator, which relays public keys and encapsulations and learns no secret key.
 //!
-//! It collects each node's *hello* (public keys and a coin commitment) and broadcasts their list, the *hello_list*. If the
+//! It collects each node's *hello* (public keys and a coin commitment) and broadcasts their list, the *roll*. If the
 //! communication graph is sparse, the aggregator then collects the *coins*, the nodes' random contributions to the
 //! graph.
 
@@ -45,7 +45,7 @@ pub struct ServerEpoch {
 enum Stage {
     Hellos(BTreeMap<NodeIndex, EpochHello>),
     Reveals {
-        hello_list: HelloList,
+        roll: HelloList,
         coins: BTreeMap<NodeIndex, [u8; 32]>,
     },
     Kems {
@@ -63,6 +63,7 @@ enum Stage {
     Aborted,
 }
 
+/// The hellos of all nodes that answered, and their digest, which the protocol calls the *roll*.
 struct HelloList {
     hellos: BTreeMap<NodeIndex, EpochHello>,
     digest: Digest,
@@ -143,8 +144,8 @@ impl ServerEpoch {
             Stage::Hellos(hellos) => {
                 self.invited().difference(&NodeSet::from_nodes(size, hellos.keys().copied()))
             }
-            Stage::Reveals { hello_list, coins } => {
-                NodeSet::from_nodes(size, hello_list.hellos.keys().copied())
+            Stage::Reveals { roll, coins } => {
+                NodeSet::from_nodes(size, roll.hellos.keys().copied())
                     .difference(&NodeSet::from_nodes(size, coins.keys().copied()))
             }
             Stage::Kems { facts, kems, .. } => {
@@ -230,8 +231,8 @@ impl ServerEpoch {
     fn on_reveal(&mut self, from: NodeIndex, reveal: &EpochReveal) -> Result<(), Fault> {
         let refuse = |what: &str| Err(Fault::node(from, what));
         let context = self.context;
-        let (hello_list, coins) = match &mut self.stage {
-            Stage::Reveals { hello_list, coins } => (hello_list, coins),
+        let (roll, coins) = match &mut self.stage {
+            Stage::Reveals { roll, coins } => (roll, coins),
             Stage::Hellos(_) => {
                 return refuse(
                     "revealed its graph randomness before it received the other nodes' commitments",
@@ -239,11 +240,11 @@ impl ServerEpoch {
             }
             _ => return Ok(()),
         };
-        let Some(hello) = hello_list.hellos.get(&from) else {
+        let Some(hello) = roll.hellos.get(&from) else {
             let what = "the sender is not in the epoch".to_owned();
             return Err(Fault::Stale { who: Party::Node(from), what });
         };
-        if reveal.hello_list != hello_list.digest {
+        if reveal.roll != roll.digest {
             return refuse("revealed its graph randomness for a different member list");
         }
         if coin_commitment(&context, from, &reveal.coin) != hello.entry.coin {
@@ -330,7 +331,7 @@ impl ServerEpoch {
     fn close(&mut self, out: &mut Vec<ServerOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Aborted) {
             Stage::Hellos(hellos) => self.close_hellos(hellos, out),
-            Stage::Reveals { hello_list, coins } => self.close_reveals(hello_list, coins, out),
+            Stage::Reveals { roll, coins } => self.close_reveals(roll, coins, out),
             Stage::Kems { facts, graph, kems } => self.close_kems(facts, graph, &kems, out),
             Stage::Confirmations { facts, recipients, dones, .. } => {
                 self.close_dones(facts, &recipients, &dones, out)
@@ -351,26 +352,26 @@ impl ServerEpoch {
         }
         let entries = hellos.values().map(|hello| hello.entry.clone()).collect();
         let message = EpochHellos { context: self.context, hellos: entries };
-        let hello_list = HelloList { hellos, digest: message.hello_list(roster) };
+        let roll = HelloList { hellos, digest: message.roll(roster) };
         out.push(ServerOutput::SendAll(members, message.into()));
         if roster.thresholds.is_complete() {
-            return self.send_peers(hello_list, Vec::new(), Digest::ZERO, out);
+            return self.send_peers(roll, Vec::new(), Digest::ZERO, out);
         }
-        Stage::Reveals { hello_list, coins: BTreeMap::new() }
+        Stage::Reveals { roll, coins: BTreeMap::new() }
     }
 
     fn close_reveals(
         &mut self,
-        hello_list: HelloList,
+        roll: HelloList,
         coins: BTreeMap<NodeIndex, [u8; 32]>,
         out: &mut Vec<ServerOutput>,
     ) -> Stage {
         let silent: Vec<NodeIndex> =
-            hello_list.hellos.keys().filter(|node| !coins.contains_key(node)).copied().collect();
+            roll.hellos.keys().filter(|node| !coins.contains_key(node)).copied().collect();
         if silent.is_empty() {
             let coins: Vec<_> = coins.into_iter().collect();
-            let coin = joint_coin(&hello_list.digest, &coins);
-            return self.send_peers(hello_list, coins, coin, out);
+            let coin = joint_coin(&roll.digest, &coins);
+            return self.send_peers(roll, coins, coin, out);
         }
         for node in silent {
             self.excluded.insert(node);
@@ -395,24 +396,24 @@ impl ServerEpoch {
 
     fn send_peers(
         &self,
-        hello_list: HelloList,
+        roll: HelloList,
         coins: Vec<(NodeIndex, [u8; 32])>,
         coin: Digest,
         out: &mut Vec<ServerOutput>,
     ) -> Stage {
         let roster = &self.config.roster;
-        let members = NodeSet::from_nodes(roster.size(), hello_list.hellos.keys().copied());
+        let members = NodeSet::from_nodes(roster.size(), roll.hellos.keys().copied());
         let graph = Graph::new(&roster.thresholds, &coin);
         for node in members.iter() {
             let peers = graph.peers(node).intersection(&members);
             let keys_of = |peer: NodeIndex| -> Option<(NodeIndex, PublicKeys)> {
-                hello_list.hellos.get(&peer).map(|hello| (peer, hello.keys.clone()))
+                roll.hellos.get(&peer).map(|hello| (peer, hello.keys.clone()))
             };
             let keys = peers.iter().filter_map(keys_of).collect();
             let message = EpochPeers { context: self.context, coins: coins.clone(), keys };
             out.push(ServerOutput::Send(node, message.into()));
         }
-        let transcript = transcript(&hello_list.digest, &coin);
+        let transcript = transcript(&roll.digest, &coin);
         let facts = EpochFacts { epoch: self.epoch, transcript, coin, members };
         Stage::Kems { facts, graph, kems: BTreeMap::new() }
     }

@@ -32,7 +32,11 @@ pub struct JobBrief {
     /// The job's name.
     pub name: String,
     /// The purpose stated by the job's author, or a description of the query.
+    #[serde(skip)]
     pub purpose: String,
+    /// The same purpose in the fixed wording of the JSON output.
+    #[serde(rename = "purpose")]
+    pub legacy_purpose: String,
     /// The aggregator's address and the fingerprint of its pinned key.
     pub aggregator: [String; 2],
     /// The aggregator's identifier of the submission. Jobs name no person, but the central team can look up the
@@ -45,6 +49,9 @@ pub struct JobBrief {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// Description of the query and of the data released to answer it. Empty for a training job.
+    #[serde(skip)]
+    pub query_description: Vec<String>,
+    /// The same description in the fixed wording of the JSON output.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub question: Vec<String>,
     /// The computation.
@@ -244,11 +251,13 @@ impl JobBrief {
             kind: "job",
             name: spec.name.clone(),
             purpose: spec.purpose().into_owned(),
+            legacy_purpose: spec.legacy_purpose().into_owned(),
             aggregator: inputs.aggregator.clone(),
             submission: printable(&manifest.nonce),
             study: spec.study.as_ref().map(study),
             project: spec.project.clone(),
-            question: spec.describe_query(),
+            query_description: spec.describe_query(),
+            question: spec.describe_query_in(Wording::Legacy),
             work: summarise_work(job, declared_records, inputs.policy),
             data: DataSummary {
                 dataset: spec.dataset.clone(),

@@ -13,7 +13,7 @@ use crate::policy::{Refusal, resources};
 /// Returns the name under which a job in progress appears in the refusal of another job. A project's job is not named,
 /// because the waiting job's submitter may be outside the project.
 pub(crate) fn public_job_name(job: &Job) -> &str {
-    if job.spec().project.is_some() { "(hidden by project isolation)" } else { &job.spec().name }
+    if job.spec().project.is_some() { "(name hidden)" } else { &job.spec().name }
 }
 
 impl Engine {

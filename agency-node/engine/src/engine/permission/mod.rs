@@ -407,7 +407,7 @@ pub(super) fn job_event(job: &Job) -> audit::event::Job {
         delta: spec.privacy.delta,
         rounds: plan.rounds,
         agencies: spec.agencies.clone(),
-        asks: spec.query.is_some().then(|| spec.purpose().into_owned()),
+        asks: spec.query.is_some().then(|| spec.legacy_purpose().into_owned()),
     }
 }
 

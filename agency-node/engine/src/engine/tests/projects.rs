@@ -316,8 +316,5 @@ fn busy_reply_does_not_name_a_projects_job() {
     assert_eq!(fixture.answer(), JobDecision::Accepted);
     fixture.federation.change(|manifest| manifest.spec.project = None);
     let JobDecision::Refused { code, text, .. } = fixture.answer() else { panic!("accepted") };
-    assert_eq!(
-        (code, text.as_str()),
-        (RefusalCode::Busy, "occupied by job (hidden by project isolation)")
-    );
+    assert_eq!((code, text.as_str()), (RefusalCode::Busy, "occupied by job (name hidden)"));
 }

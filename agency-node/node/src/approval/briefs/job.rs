@@ -21,7 +21,7 @@ pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
     let steward_refusal = brief.decision.as_ref().and_then(Decision::refusal);
     vec![
         requester_section(brief),
-        match &brief.question[..] {
+        match &brief.query_description[..] {
             [] => Section::new("Requested computation").list(describe_work(&brief.work)),
             lines => {
                 let query_section =

@@ -270,7 +270,8 @@ pub(crate) fn request_status(context: &CommandContext, request: &RequestRow) -> 
     let spec = parsed.as_ref().ok().map(Job::spec);
     let [name, dataset] =
         spec.map_or(["?"; 2], |spec| [&*spec.name, &*spec.dataset]).map(str::to_owned);
-    let asks = spec.filter(|spec| spec.query.is_some()).map(|spec| spec.purpose().into_owned());
+    let asks =
+        spec.filter(|spec| spec.query.is_some()).map(|spec| spec.legacy_purpose().into_owned());
     let (hash, first_seen) = (request.job.clone(), request.first_seen.clone());
     RequestStatus { kind: "job", hash, name, dataset, first_seen, state, why, asks }
 }

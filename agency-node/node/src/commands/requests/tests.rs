@@ -235,7 +235,7 @@ async fn query_brief_shows_the_query_and_its_budget_share() {
     let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
     let text = render(&context.brief(&job));
     for expected_text in [
-        "WHAT IS ASKED\n  Of all rows, for each y (0, 1): the number of rows; the sum of x",
+        "WHAT IS ASKED\n  For all rows, grouped by y (0, 1): the number of rows; the sum of x",
         "The node sends one masked vector of 12 sums.",
         "no row count except the declared one and the noisy counts above",
         "x (a number)",
@@ -247,6 +247,11 @@ async fn query_brief_shows_the_query_and_its_budget_share() {
     ] {
         assert!(text.contains(expected_text), "{expected_text:?} is not in\n{text}");
     }
+    // JSON output keeps the wording of earlier releases.
+    let json = serde_json::to_value(context.brief(&job)).unwrap();
+    assert!(json["question"][0].as_str().unwrap().starts_with("Of all rows, for each y"), "{json}");
+    assert_eq!(json["purpose"], json["question"][0]);
+    assert!(json.get("query_description").is_none(), "{json}");
     // The brief omits the author's own description ("small question"), which is untrusted.
     assert!(!text.contains("rounds of training") && !text.contains("small question"), "{text}");
     show(&context, &hash, false).await.unwrap();

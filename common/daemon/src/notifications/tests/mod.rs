@@ -202,7 +202,7 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
             json!({ "to": "https://x.example", "format": "slack", "whole_record": true }),
             "needs format",
         ),
-        (json!({ "to": "otlp+https://x.example", "format": "json" }), "no `format`"),
+        (json!({ "to": "otlp+https://x.example", "format": "json" }), "`format` does not apply"),
         (json!({ "to": "syslog:socket", "format": "json" }), "rfc5424 or rfc3164"),
     ] {
         let error = targets(json!([config]), Path::new("")).unwrap_err();

@@ -14,6 +14,7 @@ use super::{
     DataSpec, ErrorCollector, JobSpec, MAX_DESCRIPTION_CHARS, ModelSpec, OmittedSettings,
     PrivacyMode, PrivacySpec, SecureAggregationSpec, SpecError, TrainingSpec, printable,
 };
+use crate::Wording;
 use crate::query::QuerySpec;
 use crate::serde_defaults::is_default;
 
@@ -49,7 +50,7 @@ impl JobSpec {
         }
         let spec = Self {
             name: name(&query, dataset, agencies, (None, None))?,
-            description: description(&query, agencies),
+            description: description(&query, agencies, Wording::Legacy),
             agencies: agencies.to_vec(),
             dataset: dataset.to_owned(),
             data: DataSpec::default(),
@@ -119,8 +120,18 @@ impl JobSpec {
     /// Returns the author's description or, for a query, a generated one that the author cannot falsify.
     #[must_use]
     pub fn purpose(&self) -> Cow<'_, str> {
+        self.purpose_in(Wording::Standard)
+    }
+
+    /// Like [`JobSpec::purpose`], in the fixed wording of audit logs and JSON output.
+    #[must_use]
+    pub fn legacy_purpose(&self) -> Cow<'_, str> {
+        self.purpose_in(Wording::Legacy)
+    }
+
+    fn purpose_in(&self, wording: Wording) -> Cow<'_, str> {
         match &self.query {
-            Some(query) => Cow::Owned(description(query, &self.agencies)),
+            Some(query) => Cow::Owned(description(query, &self.agencies, wording)),
             None => Cow::Borrowed(&self.description),
         }
     }
@@ -140,7 +151,13 @@ impl JobSpec {
     /// Describes the job's query or analysis in plain words. The list is empty for a job that trains a model.
     #[must_use]
     pub fn describe_query(&self) -> Vec<String> {
-        self.query.iter().flat_map(|query| query.describe(&self.agencies)).collect()
+        self.describe_query_in(Wording::Standard)
+    }
+
+    /// Like [`JobSpec::describe_query`], in the given wording.
+    #[must_use]
+    pub fn describe_query_in(&self, wording: Wording) -> Vec<String> {
+        self.query.iter().flat_map(|query| query.describe(&self.agencies, wording)).collect()
     }
 
     /// Returns the person identifier column, if any.
@@ -227,8 +244,8 @@ fn name(
 }
 
 /// Describes the query, truncated to the maximum description length.
-fn description(query: &QuerySpec, agencies: &[String]) -> String {
-    let mut lines = query.describe(agencies);
+fn description(query: &QuerySpec, agencies: &[String], wording: Wording) -> String {
+    let mut lines = query.describe(agencies, wording);
     // Drop the last line, which describes the data that each agency sends.
     lines.pop();
     let text = printable(&lines.join(" "));
