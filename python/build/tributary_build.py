@@ -106,14 +106,14 @@ def lay_scripts(profile: str) -> None:
     if (libtorch / "lib").is_dir():
         programs["tributary-torch"] = TRAINER
     else:
-        print(f"without {TRAINER}: libtorch was not found", file=sys.stderr)
+        print(f"building the package without {TRAINER}: libtorch was not found", file=sys.stderr)
     # With `simulate`, which maturin then finds compiled.
     command = ["cargo", "build", "--locked", "--profile", profile]
     command += [word for package, name in programs.items() for word in ("--package", package, "--bin", name)]
     command.append("--message-format=json-render-diagnostics")
     done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=False)
     if done.returncode != 0:
-        raise SystemExit(f"the programs do not build; to repeat it: {' '.join(command)}")
+        raise SystemExit(f"cargo failed to build the programs; to reproduce, run: {' '.join(command)}")
     shutil.rmtree(SCRIPTS)
     SCRIPTS.mkdir()
     scripts = {name: SCRIPT.format(name=name) for name in INSIDE}

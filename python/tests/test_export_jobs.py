@@ -125,7 +125,8 @@ class Modules(unittest.TestCase):
             tributary.load(module, model)
         self.assertEqual(
             str(refused.exception),
-            "this released model does not match Sequential: it lacks 1.bias, 1.weight; the module has no 2.bias; "
+            "this released model does not match Sequential: the released model lacks 1.bias, 1.weight; "
+            "the module has no 2.bias; "
             "the shapes differ for 0.weight",
         )
         self.assertTrue(all(torch.equal(value, before[name]) for name, value in module.state_dict().items()))

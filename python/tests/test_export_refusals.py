@@ -176,7 +176,7 @@ class Refusals(unittest.TestCase):
     def test_ways_and_shapes_that_depend_on_a_record(self):
         self.check(Branching(), ROW, "has data-dependent control flow: use torch.where", "x.sum() > 0")
         self.check(Picking(), ROW, "depends on the record: multiply by a mask instead", "x[x > 0]")
-        self.check(Reading(), ROW, "a number in Python, depends on the record", ".item()")
+        self.check(Reading(), ROW, "a Python scalar depends on the record", ".item()")
 
     def test_records_that_see_each_other(self):
         self.check(Centred(), ROW, "records in a batch affect each other's outputs (by 0.", "own dimensions", "x - x.mean(0)")
@@ -222,7 +222,7 @@ class Refusals(unittest.TestCase):
         told = "uses nn.EmbeddingBag, which concatenates a batch's texts", "nn.Embedding and mean(1)"
         self.check(bag, (words[0], torch.tensor([0])), *told, "self.table(words, starts)", text=True)
         lstm = nn.LSTM(4, 4, batch_first=True)
-        self.check(Packing(lstm=lstm), WORDS, "packs sequences of several lengths", "as they are")
+        self.check(Packing(lstm=lstm), WORDS, "packs sequences of several lengths", "unpacked")
         self.check(Masking(table=table), words, "to leave the padding of texts out", "nn.Embedding(tokens, 1)", text=True)
         tributary.export(Weighing(table=table, count=nn.Embedding(9, 1)), words, text=True)
 
@@ -231,7 +231,7 @@ class Refusals(unittest.TestCase):
         self.check(Stopping(scores=nn.Linear(4, 4)), ROW, told)
 
     def test_answers_that_no_job_learns(self):
-        self.check(Naming(), ROW, "returns a dict: return the logits alone")
+        self.check(Naming(), ROW, "returns a dict: return only the logits")
         self.check(Mapping(), ROW, "the shape [1, 1, 2]", "the output has to be [1, outputs]", "autoencoder needs `target`")
         told = "differs from its exported graph in evaluation mode"
         self.check(Scaled(), ROW, told, "let forward() do the same in training and in evaluation")
@@ -248,7 +248,7 @@ class Refusals(unittest.TestCase):
         table = nn.Sequential(nn.Embedding(5, 2), nn.Flatten(), nn.Linear(4, 2))
         told = "argument 1 of forward() holds embedding indices, which cannot be a regression target"
         self.check(table, torch.zeros(1, 2, dtype=torch.long), told, 'of the kind "category"', target="inputs")
-        self.check(nn.Linear(4, 4), ROW, "leave `target` out, or `text`", text=True, target="inputs")
+        self.check(nn.Linear(4, 4), ROW, "omit either `target` or `text`", text=True, target="inputs")
         self.check(nn.Linear(4, 2), ROW, "and not both", intervals=[1, 2], target="features")
         self.check(nn.Linear(4, 2), ROW, "and not 'label'", target="label")
         # Its shape is as the module likes it, and a number between 0 and 1 is one like others.
@@ -275,13 +275,13 @@ class Refusals(unittest.TestCase):
             steps.zero_grad()
             (module(records)[:, 0] - records[:, 0] * records[:, 1]).square().mean().backward()
             steps.step()
-        with self.assertWarnsRegex(UserWarning, "trained weights are lost: 0.weight.*is trained from scratch"):
+        with self.assertWarnsRegex(UserWarning, "trained weights are lost: 0.weight.*are trained from scratch"):
             tributary.export(module, torch.rand(1, 20))
 
     def test_what_no_job_holds(self):
         large = Normed(norm=nn.Identity())
         large.norm.forward = lambda x, numbers=torch.rand(1, 70_000): (x.sum(1, True) * numbers)[:, :4]
-        self.check(large, ROW, "70,000 constant numbers: a job holds", "[1, 70000]")
+        self.check(large, ROW, "70,000 constant numbers: a job allows", "[1, 70000]")
         self.check(nn.Linear(4, 2), ROW, "no input matches the image shape [2, 2, 1]", picture=(2, 2, 1))
 
     def test_a_modules_own_mistakes_are_its_own(self):
@@ -294,7 +294,7 @@ class Refusals(unittest.TestCase):
             self.assertRaisesRegex(TypeError, "such as torch.zeros", tributary.export, nn.Linear(4, 2), example)
 
     def test_a_record_without_a_batch(self):
-        self.check(nn.Linear(4, 2), torch.rand(4), "no example of the shape [4]", "write example[None]")
+        self.check(nn.Linear(4, 2), torch.rand(4), "an example of the shape [4]", "with example[None]")
 
     def test_a_module_stays_as_it_was(self):
         module = Counting()

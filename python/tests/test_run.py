@@ -151,7 +151,7 @@ path = "/a"
 """
         self.assertEqual(text, expected)
         self.assertRaisesRegex(TypeError, "object", _toml.dumps, {"a": object()})
-        self.assertRaisesRegex(TypeError, "a data frame is `table`", _toml.dumps, {"partition": {"x": {0: 1}}})
+        self.assertRaisesRegex(TypeError, "only as `partition.table`", _toml.dumps, {"partition": {"x": {0: 1}}})
         module = mock.Mock(spec=["forward"])
         self.assertRaisesRegex(TypeError, "what tributary.export", _toml.dumps, {"model": module})
 

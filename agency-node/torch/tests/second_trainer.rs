@@ -445,7 +445,7 @@ fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
             "the job states positions",
         ),
         (&|request| request.maps[0].name = "lm_head".into(), "no linear layer lm_head"),
-        (&|request| request.weights = vec![other.clone()], "missing or misshapen"),
+        (&|request| request.weights = vec![other.clone()], "have the wrong shape"),
         (
             &|request| request.config.clone_from(&outside),
             if restricts_file_access { "Permission denied" } else { "JSON" },

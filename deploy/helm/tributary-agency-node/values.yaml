@@ -6,7 +6,7 @@ aggregator: ""
 # Required: the contents of policy.toml, for example from --set-file policy=policy.toml. There is no default policy.
 policy: ""
 
-# A Secret with the enrolment token under the key `token`. Default: RELEASE-token.
+# A Secret with the enrolment token under the key `token`. Default: the Helm release name followed by -token.
 tokenSecret: ""
 
 # A Secret with tls.crt and tls.key (PKCS#8) from the agency's own CA. By default, the aggregator issues the
@@ -17,11 +17,12 @@ certificateSecret: ""
 # and `aggregator_key`.
 settings: ""
 
-# PersistentVolumeClaims with datasets, each mounted read-only at /srv/KEY. Example: {tables: my-claim}.
+# PersistentVolumeClaims with datasets, each mounted read-only at /srv/KEY. Example: {tables: my-claim} mounts my-claim
+# at /srv/tables.
 data: {}
 
-# Text files, each mounted at /etc/tributary/settings/KEY: mappings, dataset cards, peer lists and queries. Do not put
-# secrets here.
+# Text files as {KEY: contents}, each mounted at /etc/tributary/settings/KEY: mappings, dataset cards, lists of other
+# agencies' keys, and PostgreSQL dataset definitions. Do not put secrets here.
 files: {}
 
 metrics:
@@ -50,7 +51,8 @@ state:
 # An existing PersistentVolumeClaim for backups, mounted at /backup.
 backupClaim: ""
 
-# Secrets, each mounted at /etc/tributary/secrets/KEY with mode 0440. Example: {postgres: database-password}.
+# Secrets as {KEY: Secret name}, each mounted at /etc/tributary/secrets/KEY with mode 0440.
+# Example: {postgres: database-password}.
 secrets: {}
 
 # Additional environment variables, in the format of a container's `env`.
@@ -58,7 +60,7 @@ env: []
 
 # Set to true to stop the daemon.
 stopped: false
-# Arguments of one command that a Job runs in place of the daemon: [backup, restore, /backup/FILE].
+# Arguments of one command that a Kubernetes Job runs in place of the daemon. Example: [backup, restore, /backup/FILE].
 maintenance: []
 
 # If you set a memory limit, keep it above the policy's `max_memory_mib`.

@@ -9,7 +9,8 @@ federation: tributary
 # Additional text for aggregator.toml. The chart sets `listen`, `metrics`, `hosts`, `[portal]` and `[cluster]`.
 settings: ""
 
-# The number of aggregator processes. More than one requires `keysSecret`, and PostgreSQL in `settings`.
+# The number of aggregator processes. More than one requires `keysSecret`, and a PostgreSQL database under `[store]` in
+# `settings`.
 replicas: 1
 # A Secret with the output of `aggregator keys export` under the key keys.json.
 keysSecret: ""
@@ -17,7 +18,7 @@ keysSecret: ""
 # An existing ServiceAccount for the pods. Default: the namespace's default ServiceAccount.
 serviceAccountName: ""
 webIdentity:
-  # An IAM role with access to the bucket, which the pods assume with a token of that ServiceAccount.
+  # An IAM role with access to the S3 bucket in `[store]`. The pods assume it with their ServiceAccount's token.
   roleArn: ""
   audience: sts.amazonaws.com
 
@@ -59,7 +60,8 @@ state:
 # An existing PersistentVolumeClaim for backups, mounted at /backup.
 backupClaim: ""
 
-# Secrets, each mounted at /etc/tributary/secrets/KEY with mode 0440. Example: {pki: agencies-authorities}.
+# Secrets as {KEY: Secret name}, each mounted at /etc/tributary/secrets/KEY with mode 0440.
+# Example: {pki: agencies-authorities}.
 secrets: {}
 
 # Additional environment variables, in the format of a container's `env`.
@@ -67,7 +69,7 @@ env: []
 
 # Set to true to stop the daemon.
 stopped: false
-# Arguments of one command that a Job runs in place of the daemon: [backup, restore, /backup/FILE].
+# Arguments of one command that a Kubernetes Job runs in place of the daemon. Example: [backup, restore, /backup/FILE].
 maintenance: []
 
 # For large models see docs/central/jobs.md.

@@ -17,8 +17,9 @@ A simulation shows the accuracy to expect at an epsilon. Its noise is derived fr
 >>> many.plot("epsilon", "accuracy")
 >>> tributary.Run("tributary-demo").privacy                 # results of `tributary demo`, `run` or `job finish`
 
-The command `tributary` (also ``python -m tributary``) comes with this package. Tables need pandas, plots matplotlib and
-arrays numpy: ``pip install "tributary-federated[notebook]"``. They are imported when they are first needed.
+The command `tributary` (also ``python -m tributary``) comes with this package. Data frames need pandas, plots need
+matplotlib and arrays need numpy: ``pip install "tributary-federated[notebook]"``. These libraries are imported on first
+use.
 """
 
 from typing import TYPE_CHECKING, Any

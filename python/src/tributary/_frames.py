@@ -140,7 +140,7 @@ def column_of(name: str, values: Any) -> Column:
         return replace(columns_of(values, with_index=False)[0], name=name)
     library = library_of(values)
     if isinstance(values, (str, bytes, Mapping)) or not isinstance(values, Iterable) or getattr(values, "ndim", 1) != 1:
-        raise TypeError(f"column {name!r} must be a one-dimensional sequence, and is a {type(values).__name__}")
+        raise TypeError(f"column {name!r} must be a one-dimensional sequence, not a {type(values).__name__}")
     series: Any = values
     if library == "pandas":
         return _pandas_column(name, series)

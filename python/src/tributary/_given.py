@@ -104,7 +104,7 @@ class Given:
         if self._is_array and isinstance(value, numbers.Integral):
             own = len(self._table[0])
             if not -own <= int(value) < own:
-                raise ValueError(f"the array has {own} columns, and no column {value}")
+                raise ValueError(f"the array has {own} columns, so the column index {value} is out of range")
             return f"x{int(value) % own}"
         found = self._find(name_of(value))
         return name_of(value) if found is None else found.name

@@ -52,7 +52,7 @@ def find() -> Path:
         raise FileNotFoundError(f"{VARIABLE} names {named}, which is not a file")
     raise FileNotFoundError(
         f"the program `{NAME}` is neither in the environment of this package nor beside {sys.executable}: install the "
-        f"package with pip, or name a program in {VARIABLE}"
+        f"package with pip, or set {VARIABLE} to the program's path"
     )
 
 
@@ -105,7 +105,7 @@ def call(command: str, file: Path, out: Path, options: Mapping[str, Any], displa
             # What follows is about words on a command line, which nobody has typed.
             said = said.split("\n\n")[0]
             said += f"\nOptions are those of `{NAME} {command} --help`; change other settings in the job or scenario"
-        how = signal.Signals(-code).name if code < 0 else f"code {code}"
+        how = signal.Signals(-code).name if code < 0 else f"exit code {code}"
         raise SimulationError(said or f"`{NAME} {command}` ended with {how}", code, out)
 
 

@@ -74,7 +74,7 @@ def _with_inline(statement: str, key: str, value: Any) -> str:
     """A statement ``name = { ... }`` with one key of the inline table changed."""
     start, end = statement.find("{"), statement.rfind("}")
     if not re.fullmatch(r"[^=]*=\s*", statement[: max(start, 0)]):
-        raise ValueError(f"the setting {_key(statement)!r} has no part {key!r}")
+        raise ValueError(f"the setting {_key(statement)!r} is not a TOML table, so it has no key {key!r}")
     entries = [entry for entry in _entries(statement[start + 1 : end]) if not _is_within(_key(entry), key)]
     if value is not None:
         entries.append(f"{key} = {_toml(value)}")

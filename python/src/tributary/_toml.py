@@ -30,7 +30,10 @@ def _present(table: Mapping[str, Any]) -> list[tuple[str, Any]]:
     unnamed = next((name for name in table if not isinstance(name, str)), None)
     if unnamed is not None:
         # As the rows of a data frame are.
-        raise TypeError(f"a setting's key must be a string, not {unnamed!r}: a data frame is `table` or `test` of a partition")
+        raise TypeError(
+            f"a setting's key must be a string, not {unnamed!r}: a data frame is allowed only as `partition.table` or "
+            "`partition.test`"
+        )
     plain = ((name, _plain(value)) for name, value in table.items())
     return [(name if BARE.fullmatch(name) else _text(name), value) for name, value in plain if value is not None]
 

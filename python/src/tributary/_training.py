@@ -17,8 +17,8 @@ from ._progress import Display
 CLASS_WEIGHTS = "data.label.class_weights"
 #: What is said of every simulated model that has an epsilon.
 SIMULATED_NOISE = (
-    "This is a simulation: its noise follows from a seed and protects nobody. The model shows the accuracy to expect at "
-    "this epsilon; it is as sensitive as the table."
+    "This is a simulation: its noise is derived from a seed and protects nobody. The model shows the accuracy to "
+    "expect at this epsilon, and is as sensitive as the table."
 )
 
 

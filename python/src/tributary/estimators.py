@@ -213,15 +213,15 @@ class FederatedClassifier(ClassifierMixin, _FederatedEstimator):  # type: ignore
 
     Args:
         epsilon: The simulated epsilon per record or person. ``None`` disables differential privacy.
-        delta: The delta of the guarantee. This and the next four arguments are chosen from the table if they are
-            ``None``.
+        delta: The delta of the privacy guarantee. ``delta``, ``family``, ``rounds``, ``depth`` and ``learning_rate``
+            are chosen to suit the data if they are ``None``.
         family: ``"trees"`` or ``"mlp"``.
         rounds: Training rounds.
         depth: The depth of each tree.
         learning_rate: The size of each round's step.
         class_weight: Weights by label, or ``"balanced"``. Weights shift the predicted probabilities.
         settings: Overrides of job and scenario settings, such as ``{"partition.agencies": 20}``.
-        random_state: The seed of the split into agencies, the trees and the noise. ``None`` is a fixed seed.
+        random_state: The seed of the split into agencies, the trees and the noise. ``None`` uses a fixed seed.
 
     Attributes:
         classes_: The labels, sorted.
@@ -267,7 +267,7 @@ class FederatedClassifier(ClassifierMixin, _FederatedEstimator):  # type: ignore
             X: The features.
             y: The label of each row.
             site: The agency of each row. By default, rows are split randomly among five agencies.
-            person: The person of each row, where people have several rows.
+            person: The person identifier of each row, if people have several rows.
         """
         features = self._features(X, reset=True)
         labels = self._targets(y, len(features[0].values))

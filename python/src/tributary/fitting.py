@@ -68,8 +68,8 @@ class Fitted:
     def predict(self, table: Table, **more: Any) -> NDArray[Any]:
         """Returns the most probable label of each row, or the predicted value of a regression.
 
-        Arguments are those of ``Model.predict``. An array has the columns that ``fit`` was given, with or without the
-        target.
+        Arguments are those of ``Model.predict``. An array must have the columns that ``fit`` was given, with or without
+        the target.
         """
         if self.classes_ is None:
             return self._answers(table, more)
@@ -133,26 +133,28 @@ def fit(
 ) -> Fitted:
     """Trains a model in a simulated federation, from a table and its target column.
 
-    It prints what it decided about the table, with the argument that changes each decision.
+    It prints how it interpreted the table's columns, with the argument that changes each decision.
 
     Args:
         table: A file, a frame of pandas or polars, an Arrow table, a dictionary of columns or an array. Categorical
-            columns stay categories, and durations become days. A file is CSV, JSON lines or fixed-width text (each also in
-            gzip or zip), Parquet, Excel or, with pyreadstat installed, one of SAS, Stata or SPSS.
-        target: The column to predict: a binary or multiclass label, a number, or a count. With a table in memory this,
-            ``duration``, ``site``, ``person`` and ``exposure`` may also be the values themselves.
+            columns stay categories, and time differences are converted to days. A file is CSV, JSON lines or
+            fixed-width text (optionally compressed with gzip or zip), Parquet, Excel or, with pyreadstat installed, one
+            of SAS, Stata or SPSS.
+        target: The column to predict: a binary or multiclass label, a number, or a count. With a table in memory,
+            ``target``, ``duration``, ``site``, ``person`` and ``exposure`` may each be a sequence with one value per
+            row instead of a column name.
         duration: The column with each row's follow-up time, if the target is an event indicator. The model then
             predicts the probability of the event.
         site: The column that identifies each row's agency. By default, rows are split randomly among five agencies.
         person: The column that identifies each row's person, if people have several rows.
         epsilon: The simulated epsilon per record or person. ``None`` disables differential privacy. The noise is
             derived from the seed and gives no privacy: it shows the accuracy that a real federation would reach.
-        family: The model family.
+        family: The model family, such as ``"trees"`` or ``"mlp"``.
         kind: The type of the target, if it is ambiguous: ``"classes"``, ``"number"`` or ``"count"``.
         exposure: For a count target, the column with the exposure, such as the time or population observed.
         positive: The positive label of a binary target, which comes second in ``classes_``.
         event: With ``duration``, the label that means that the event happened.
-        keep: Columns to read although they would be left out.
+        keep: Columns to use as features even if ``fit`` would exclude them automatically.
         ignore: Columns to leave out.
         category: Columns to read as categories.
         number: Columns to read as numbers.
@@ -168,9 +170,10 @@ def fit(
         lines_above: The number of lines or rows above the header, where it is not found automatically.
         class_weight: Weights by label, or ``"balanced"``. Weights shift the predicted probabilities.
         seed: The seed of the split into agencies, the trees and the noise. ``random_state`` is another name for it.
-        settings: Overrides of job and scenario settings, such as ``{"evaluation.every": 5}``. ``None`` removes one.
-        out: Results folder; files of an earlier run in it are replaced, and models from earlier calls stay as they are.
-            The default is a temporary folder. The subfolder ``from-python`` has the job.
+        settings: Overrides of job and scenario settings, such as ``{"evaluation.every": 5}``. The value ``None``
+            removes a setting.
+        out: Results folder; files of an earlier run in it are replaced, but model objects that earlier calls returned
+            are unaffected. The default is a temporary folder. The subfolder ``from-python`` contains the job file.
         progress: Whether to show progress and notes. Decisions and warnings are always shown.
         more: The settings ``depth``, ``learning_rate``, ``trees_per_round``, ``hidden``, ``intervals``, ``clip_norm``,
             ``delta``, ``sampling_rate``, ``max_records_per_person`` and ``test_share``, and options of ``simulate run``,
@@ -241,7 +244,7 @@ def _show(decisions: Sequence[Mapping[str, Any]]) -> None:
         else:
             hidden += 1
     if hidden:
-        Display().say(f"{hidden} more decisions like these are in the model's `decisions`.")
+        Display().say(f"{hidden} more decisions like these are in the model's `decisions` attribute.")
 
 
 def _texts(values: Any) -> list[str]:

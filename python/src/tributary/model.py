@@ -62,11 +62,12 @@ class Model:
 
         Args:
             table: A file, a frame of pandas or polars, an Arrow table or a dictionary of columns. It needs the columns
-                of the model's features and no label. An array has exactly these, in the order of ``columns``.
+                of the model's features and no label. An array must have exactly these columns, in the order of
+                ``columns``.
             more: Further options of ``simulate predict``, such as ``assets="folder"``.
 
-        Every row gets a prediction, in order. A ``TributaryWarning`` names each column that is absent, out of the
-        model's range or mostly unknown to it.
+        Every row gets a prediction, in order. A ``TributaryWarning`` names each column that is absent, lies
+        outside the model's bounds, or has mostly values that the model does not know.
 
         Raises:
             SimulationError: If the prediction command fails.
@@ -90,7 +91,8 @@ class Model:
 
         The arguments and the parsing of cells are those of ``predict``. A category becomes the index of its value in
         the job's list, and an unknown value NaN. Characters that XGBoost refuses in names are replaced, and a column
-        whose numbers are too large for 32 bits is shifted, as its name then says. Needs xgboost and pandas.
+        whose numbers are too large for 32 bits is shifted by an offset, which appears in its name. Needs xgboost and
+        pandas.
         """
         import pandas
         import xgboost
@@ -111,9 +113,9 @@ class Model:
         return {name: gain / total for name, gain in zip(self.columns, gains)}
 
     def numbers(self, answers: Union[NDArray[Any], torch.Tensor]) -> pandas.DataFrame:
-        """Returns the outputs of a regression or an autoencoder in the units of their columns. Needs pandas.
+        """Converts ``answers``, the outputs of a custom regression network or autoencoder, to their columns' units.
 
-        Raises ``ValueError`` if the model predicts a label.
+        Raises ``ValueError`` if the model predicts a label. Needs pandas.
         """
         import numpy
         import pandas
@@ -170,7 +172,7 @@ def load_model(path: Union[str, os.PathLike[str]]) -> Model:
     # Eight bytes with the length of a JSON header, the header, the elements of all tensors.
     start = 8 + int.from_bytes(content[:8], "little")
     if len(content) < 8 or start > len(content):
-        raise ValueError(f"{path} is not a safetensors file, or only a part of one")
+        raise ValueError(f"{path} is not a safetensors file, or is truncated")
     try:
         header = json.loads(content[8:start])
         metadata = header.pop("__metadata__", {})

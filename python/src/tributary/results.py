@@ -73,7 +73,7 @@ class Run:
 
         ``round`` counts from 0, including the statistics round; ``survivors`` and ``dropped`` are lists of agencies;
         ``epsilon`` is the cumulative privacy cost. Columns that begin with ``test_`` are the model's metrics on the
-        test table, in the rounds after which it was measured.
+        test table, in the rounds after which the model was evaluated.
         """
         columns = ["round", "operation", "attempt", "survivors", "dropped", "bytes_up", "millis"]
         spent = self.summary["epsilon_by_round"]
@@ -101,7 +101,7 @@ class Run:
 
     @cached_property
     def evaluations(self) -> pandas.DataFrame:
-        """One row for each round that measured the model on the agencies' held-out records; empty if none did.
+        """One row for each round that evaluated the model on the agencies' held-out records; empty if none did.
 
         Each metric has its 95 % interval in the columns that end in ``_low`` and ``_high``. Where the label is a number
         or a count, ``explained`` is R squared or the explained deviance, and ``absolute`` the mean absolute error in
@@ -123,7 +123,7 @@ class Run:
 
     @cached_property
     def privacy(self) -> pandas.DataFrame:
-        """Epsilon against each adversary, the weakest first; empty if the job promises no privacy."""
+        """Epsilon against each adversary, weakest adversary first; empty without differential privacy."""
         delta = self.summary["delta"]
         return _table({**line, "delta": delta} for line in self.summary["epsilon_against"])
 

@@ -35,12 +35,12 @@ def simulate(
         out: Results folder; files of an earlier run in it are replaced. The default is a temporary folder, which is
             removed when Python exits.
         rounds: The number of training rounds, which overrides the scenario and the job.
-        protocol: ``"full"`` runs the whole secure aggregation protocol, and ``"sums"`` computes only the sums. The
-            model is the same.
+        protocol: ``"full"`` runs the whole secure aggregation protocol, and ``"sums"`` computes only the sums. Both
+            produce the same model.
         cluster: A Dask cluster, client or address. Its workers train the models that need libtorch.
         progress: Whether to show progress. With tqdm installed, this is a bar in a notebook or a terminal.
         more: Further options of ``simulate run``, such as ``trainer="reference"``, or ``assets="folder"`` with the
-            tokenizer and base model that a job names.
+            tokenizer and base model that the job names.
 
     Interrupting the call stops the simulation and leaves the results folder incomplete. Repeating the call resumes from
     the last saved round, and gives the same result as an uninterrupted run.

@@ -43,7 +43,7 @@ def sweep(
     >>> tributary.sweep("scenario.toml", "results", seeds=10, vary={"epsilon": [0.5, 1, 2, 4]})
 
     Args:
-        scenario: As for ``simulate``. It may list values itself, in ``[[vary]]``.
+        scenario: As for ``simulate``. It may define the grid itself, in ``[[vary]]``.
         out: Results folder. Finished runs are kept there, and the same call resumes an interrupted sweep. The default
             is a temporary folder, which is removed when Python exits.
         seeds: The number of runs of each combination, or a list of their seeds; 3 runs unless the scenario says
@@ -126,9 +126,9 @@ class Sweep:
         """A data frame with one row for each run.
 
         ``what`` is ``federated`` or the name of a baseline, ``mode`` the privacy mode or algorithm, ``target`` the
-        requested epsilon, and ``epsilon`` that of the plan.
+        requested epsilon, and ``epsilon`` the privacy cost of the planned rounds and noise.
 
-        ``run`` is the run's number in ``rounds.parquet``, and ``name`` that of its file in the folder ``cells``.
+        ``run`` is the run's number in ``rounds.parquet``, and ``name`` is the name of its file in the folder ``cells``.
         """
         return self._read(RUNS)
 

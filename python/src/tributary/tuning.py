@@ -45,21 +45,23 @@ class Tuned:
 
     @property
     def job(self) -> Path:
-        """The job file, to change, to simulate again, or to pin and submit to real agencies."""
+        """The job file, to change, to simulate again, or to submit to real agencies after ``tributary model pin``."""
         return self.run.folder / GIVEN / "job.toml"
 
     def generate(self, prompt: Prompt, *, max_new_tokens: int = 100, temperature: float = 0.0, seed: int = 1) -> str:
-        """The model's answer, or the continuation of a text. Each call loads the model; for many, use ``save`` and PEFT.
+        """Returns the model's answer, or the continuation of a text.
+
+        Each call reloads the model. For many prompts, ``save`` the adapters and load them with PEFT.
 
         Args:
-            prompt: A question or the beginning of a text; a list of messages for a model of conversations; or a
-                dictionary with a text for each column of the job's prompt.
+            prompt: A question or the beginning of a text; a list of messages for a chat model; or a
+                dictionary with a text for each column in the job's prompt template.
             max_new_tokens: The maximum number of tokens to generate.
             temperature: 0 takes the most probable token, and 1 samples from the model's distribution.
             seed: The seed of that sampling.
 
         Raises:
-            SimulationError: If the prompt does not suit the model.
+            SimulationError: If the prompt has the wrong form for the model.
         """
         if isinstance(prompt, str):
             question = [f"--question={prompt}"]
@@ -78,7 +80,7 @@ class Tuned:
         return done.stdout.removesuffix("\n")
 
     def save(self, folder: AnyPath) -> Path:
-        """Writes the adapters as PEFT loads them, with the model card and the privacy statement. Returns the folder."""
+        """Writes the adapters in PEFT's format, with the model card and the privacy statement. Returns the folder."""
         target = Path(folder).expanduser()
         target.mkdir(parents=True, exist_ok=True)
         documents = [name for name in DOCUMENT_FILES if (self.run.folder / name).is_file()]
@@ -115,7 +117,7 @@ def tune(
         prompt: The template that precedes each answer, with columns in braces, such as ``"Summarize: {report}"``.
         site: The column that identifies each row's agency. By default, rows are split randomly among five agencies. For
             a folder of documents, the subfolder names form the column ``label``.
-        person: The column that identifies persons, where these are to be protected instead of rows.
+        person: The column that identifies each row's person, for person-level instead of record-level privacy.
         epsilon: The simulated epsilon. ``None`` disables differential privacy.
         context: The maximum number of tokens per record. Longer records are truncated, and a warning says how many.
         rank: The rank of the adapters.
@@ -126,7 +128,7 @@ def tune(
         more: ``learning_rate``, ``clip_norm``, ``delta``, ``sampling_rate``, ``test_share``, and options of
             ``tributary run``, such as ``rounds=20``.
 
-    A fifth of the rows (``test_share``) is held out to measure the model.
+    A fifth of the rows (``test_share``) is held out for evaluation.
 
     Raises:
         SimulationError: If the simulator fails.

@@ -39,7 +39,7 @@ def trainers(cluster: Optional[AnyCluster]) -> Iterator[dict[str, Any]]:
         for address, problem in lacking.items():
             raise RuntimeError(
                 f"{len(lacking)} of {len(threads)} workers cannot train: install this package with its trainer program "
-                f"there, as here. {address} says: {problem}"
+                f"on every worker. Worker {address} reports: {problem}"
             )
         with relay.program(client, folder) as path:
             yield {"trainer_program": path, "trainers": sum(threads.values())}

@@ -46,7 +46,7 @@ def program(client: Client, folder: str) -> Iterator[Path]:
             client.cancel(list(server.waiting))
             client.run(worker.end, calls, on_error="ignore")
     if not server.known:
-        warnings.warn("this model needs no libtorch: `simulate` has trained it here, and the cluster had nothing to do")
+        warnings.warn("this model needs no libtorch: `simulate` trained it locally, without using the cluster")
 
 
 class _Server(socketserver.ThreadingMixIn, socketserver.UnixStreamServer):

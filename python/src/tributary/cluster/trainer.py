@@ -26,7 +26,7 @@ def find() -> Path:
     path = _program.find().with_name(NAME)
     if path.is_file():
         return path
-    raise FileNotFoundError(f"there is no {path}")
+    raise FileNotFoundError(f"the trainer program {path} does not exist")
 
 
 class Trainer:

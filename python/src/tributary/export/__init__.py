@@ -39,17 +39,17 @@ def export(
         module: Maps a batch of records to one logit per class (a single logit for two classes), to the log hazard of
             each interval, or to the values of ``target``.
         example: One record, as ``forward`` reads it in a batch of one. A record's features fill the inputs in order.
-            Integer inputs index an embedding table: the job needs a block of columns with values from 0 to its last
-            index.
+            Integer inputs index an embedding table: the job needs a block of columns with values from 0 to the table's
+            last index.
         picture: Height, width and channels, if the job's columns are pixels in channels-last order, as in an image
             folder. ``forward`` reads ``[1, channels, height, width]``.
         text: Whether integer inputs are text tokens.
         intervals: The end of each time interval, for a time-to-event model.
-        target: The values to predict instead of a label: ``"features"``, the job's features after those that the module
-            reads (a regression), or ``"inputs"``, the module's own inputs (an autoencoder).
+        target: The values to predict instead of a label: ``"features"`` for the job's features that are listed after
+            the module's inputs (a regression), or ``"inputs"`` for the module's own inputs (an autoencoder).
         microbatch: The number of records that a node processes at a time. It affects memory use, not the result.
-        base: The public model that the module's trained weights came from: its name on the model hub, a folder or a
-            safetensors file. Frozen parameters keep these weights, and all others are fine-tuned from them. Only
+        base: The public model that the module's trained weights came from: its name on the Hugging Face hub, a folder
+            or a safetensors file. Frozen parameters keep these weights, and all others are fine-tuned from them. Only
             trainable parameters are transmitted, and batch norm layers keep their running statistics.
 
     Raises:

@@ -35,14 +35,14 @@ def leaky_relu(to: Steps, x: Operand, negative_slope: float, **_: Any) -> Value:
 @known("elu")
 def elu(to: Steps, x: Operand, alpha: float, scale: float, input_scale: float, **_: Any) -> Value:
     if (scale, input_scale) != (1, 1):
-        raise Refused("has an ELU with a scale: multiply before and after it")
+        raise Refused("forward() uses an ELU with a scale: multiply the input and output of a plain ELU instead")
     return to.map("elu", x, alpha)
 
 
 @known("softplus")
 def softplus(to: Steps, x: Operand, beta: float, threshold: float, **_: Any) -> Value:
     if threshold != 20:
-        raise Refused("has a softplus with a custom threshold: leave it out")
+        raise Refused("forward() uses a softplus with a custom threshold: use the default threshold")
     if beta == 1:
         return to.map("softplus", x)
     return to.combine("div", to.map("softplus", to.combine("mul", x, beta)), beta)
@@ -67,7 +67,7 @@ def power(to: Steps, x: Operand, exponent: Operand, **_: Any) -> Value:
         return to.map("pow", x, exponent)
     if isinstance(x, (int, float)) and x > 0:
         return to.map("exp", to.combine("mul", exponent, math.log(x)))
-    raise Refused("has a power of two computed values: use exp and log")
+    raise Refused("forward() uses a power with a tensor as its exponent: use exp and log")
 
 
 @known("log1p")
@@ -82,7 +82,7 @@ def expm1(to: Steps, x: Operand, **_: Any) -> Value:
 
 def combination(f: str, to: Steps, x: Operand, other: Operand, alpha: float = 1, **options: Any) -> Value:
     if options.get("rounding_mode") is not None:
-        raise Refused("rounds a quotient, which has no gradient: divide without rounding_mode")
+        raise Refused("forward() rounds a quotient, which has no gradient: divide without rounding_mode")
     return to.combine(f, x, other if alpha == 1 else to.combine("mul", other, alpha))
 
 
@@ -124,5 +124,5 @@ def converted(to: Steps, x: Operand, node: torch.fx.Node, **_: Any) -> Value:
     if after == torch.bool and before != torch.bool:
         return to.combine("ne", x, 0)
     if before.is_floating_point and not after.is_floating_point:
-        raise Refused("rounds input values, which has no gradient: give them to forward() as integers")
+        raise Refused("forward() casts floats to integers, which has no gradient: pass them as integer inputs")
     return to.value(x)

@@ -20,7 +20,7 @@ from .refusals import ExportError
 #: A model in one file, as Hugging Face's software writes it.
 WEIGHTS = "model.safetensors"
 #: For checkpoints in parts or in another format.
-ONE_FILE = 'A loaded module is saved as one file by safetensors.torch.save_model(module, "model.safetensors")'
+ONE_FILE = 'To save a module as one file, use safetensors.torch.save_model(module, "model.safetensors")'
 #: A model and its commit in a path of the usual cache.
 COMMIT = re.compile(r"/models--([^/]+)/snapshots/([0-9a-f]{40})/")
 
@@ -66,8 +66,8 @@ def find(base: Union[str, os.PathLike[str]], module: nn.Module) -> Base:
                 tells |= bool((tensor != tensor.reshape(-1)[0]).any())
     if not tells:
         raise ExportError(
-            f"{base} has none of the module's weights: name the model that they came from, and load it in single precision "
-            "(dtype=torch.float32)"
+            f"{base} has none of the module's weights: set `base` to the model that they came from, and load the "
+            "module in single precision (dtype=torch.float32)"
         )
     commit = COMMIT.search(path.as_posix())
     # A path of this machine means nothing elsewhere.
@@ -90,7 +90,7 @@ def complete(
     try:
         path = _path(place or base["name"], None if place else base.get("revision"))
     except ExportError as problem:
-        raise ValueError(f"{problem}. Say where the public weights are: load(module, file, base=FOLDER)") from problem
+        raise ValueError(f"{problem}. Pass the base model's location: load(module, file, base=FOLDER)") from problem
     if _sha256(path) != base["file"]["sha256"]:
         raise ValueError(f"{path} differs from the base weights that this model was trained on")
     there = {name: value.float() if value.is_floating_point() else value for name, value in _read(path)}
@@ -112,7 +112,7 @@ def _path(base: Union[str, os.PathLike[str]], revision: Optional[str] = None) ->
     try:
         from huggingface_hub import hf_hub_download
     except ImportError as missing:
-        raise ImportError("downloading a model needs the hub's client: pip install huggingface_hub") from missing
+        raise ImportError("downloading a model needs the Hugging Face client: pip install huggingface_hub") from missing
     name = re.sub("^hf[-_]hub:", "", os.fspath(base))
     try:
         # Its card says the licence.

@@ -41,7 +41,7 @@ def try_once(module: nn.Module, example: Sequence[Tensor]) -> None:
         for hook in hooks:
             hook.remove()
     if not isinstance(made, Tensor):
-        raise Place().error(f"forward() returns a {type(made).__name__}: return the logits alone")
+        raise Place().error(f"forward() returns a {type(made).__name__}: return only the logits tensor")
 
 
 def made_up(example: Sequence[Tensor], rows: Sequence[int]) -> list[Tensor]:
@@ -115,7 +115,8 @@ def same_answers(module: nn.Module, network: Network, records: Sequence[Tensor],
     if apart > ROUNDING:
         raise Place().error(
             f"the module differs from its exported graph in evaluation mode (by {apart:.2g}): let forward() do the same "
-            "in training and in evaluation, except for dropout. If it does, please report this as a bug in Tributary"
+            "in training and in evaluation, except for dropout. If it already does, please report this as a bug in "
+            "Tributary"
         )
     record = [value[:1] for value in records]
     _same_gradient(module, network, record, as_stored(record, pictures))

@@ -82,8 +82,8 @@ def exported(
         if not batches:
             raise
         raise ExportError(
-            f"forward() needs a batch, and accepts no example of the shape {batches[0]} ({problem}). If that is one record, "
-            "write example[None]"
+            f"forward() needs a batch, and failed on an example of the shape {batches[0]} ({problem}). If that is one "
+            "record, add a batch dimension with example[None]"
         ) from problem
     to, answer = steps_of(module, example, pictures, known, any_shape=target is not None)
     if target == "inputs":
@@ -93,13 +93,16 @@ def exported(
         raise ExportError("forward() ends with probabilities, and a job's loss takes logits: remove the final activation")
     unread = [number for number, _ in enumerate(example) if number not in read]
     if unread:
-        raise ExportError(f"forward() does not use its argument {unread[0] + 1}: leave it out")
+        raise ExportError(f"forward() does not use its argument {unread[0] + 1}: remove that argument")
     used = {name for step in steps for field, name in step.items() if field.endswith(("weight", "bias"))}
     section = {**base.section, "frozen": base.frozen(module, used)} if base else None
     tensors = _tensors(module, used, known)
     network = Network(_inputs(to, example, text), steps, tensors, intervals, microbatch, target, section)
     if intervals and answer.shape[1] != len(intervals):
-        raise ExportError(f"forward() returns {answer.shape[1]} outputs, and there are {len(intervals)} intervals")
+        raise ExportError(
+            f"forward() returns {answer.shape[1]} outputs, and there are {len(intervals)} intervals: return one output "
+            "per interval"
+        )
     _check_size(network)
     records = check.made_up(example, [min(to.tables.get(value, {0})) for value in to.inputs])
     check.see_each_other(module, records)
@@ -147,7 +150,7 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
         warnings.warn(
             f"trained weights are lost: {trained[0]}{others}, {count:,} values in all. A job holds a network without "
             f"weights: {'save the module as it is, and pass that file as' if known else 'specify in'} `base`"
-            f"{'' if known else ' which public model they are from'}, or it is trained from scratch",
+            f"{'' if known else ' which public model they are from'}, or these parameters are trained from scratch",
             stacklevel=4,
         )
     tensors: list[dict[str, Any]] = []
@@ -178,10 +181,13 @@ def _check_size(network: Network) -> None:
     size = len(json.dumps(network.to_dict(), separators=(",", ":")))
     if len(network.steps) > MOST_STEPS or len(network.tensors) > MOST_TENSORS:
         found = f"{len(network.steps):,} steps and {len(network.tensors):,} tensors"
-        raise ExportError(f"the network has {found}: a job holds up to {MOST_STEPS:,} and {MOST_TENSORS:,}")
+        raise ExportError(
+            f"the network has {found}: a job allows at most {MOST_STEPS:,} steps and {MOST_TENSORS:,} tensors"
+        )
     if numbers > MOST_CONSTANTS or size > MOST_BYTES:
         largest: list[int] = max((step["shape"] for step in constants), key=math.prod, default=[])
         raise ExportError(
-            f"the network takes {size:,} bytes with {numbers:,} constant numbers: a job holds {MOST_BYTES:,} and "
-            f"{MOST_CONSTANTS:,}. The largest buffer is {largest}: compute it in forward() from smaller ones"
+            f"the network takes {size:,} bytes with {numbers:,} constant numbers: a job allows at most {MOST_BYTES:,} "
+            f"bytes and {MOST_CONSTANTS:,} constants. The largest buffer has the shape {largest}: compute it in "
+            "forward() from smaller ones"
         )

@@ -19,7 +19,7 @@ def name(what: str, operand: Optional[Operand]) -> Optional[str]:
     if operand is None:
         return None
     if not isinstance(operand, Weight):
-        raise Refused(f"{what} is computed, but must be a plain parameter: leave weight_norm and the like out")
+        raise Refused(f"{what} is computed, but must be a plain parameter: remove parametrisations such as weight_norm")
     return operand.name
 
 
@@ -68,7 +68,7 @@ def norm(
     **_: Any,
 ) -> Value:
     if running_mean is not None:
-        raise Refused("a normalisation layer keeps running statistics over records: leave track_running_stats out")
+        raise Refused("a normalisation layer keeps running statistics over records: set track_running_stats=False")
     fields = {
         "kind": "group" if kind == "instance" else kind,
         "groups": result[1] if kind == "instance" else num_groups,
@@ -101,7 +101,8 @@ def fixed_norm(
     if training or running_mean is None or running_var is None:
         raise Refused(
             "forward() calls batch_norm: it mixes the records of a batch, so per-record gradients do not exist. "
-            "tributary.group_norm(model) puts GroupNorm in its place; with `base` it keeps its running statistics"
+            "tributary.group_norm(model) puts GroupNorm in its place; with `base`, batch norm is allowed and keeps "
+            "its running statistics"
         )
     x = to.value(x)
     scale = to.map("rsqrt", to.combine("add", running_var, eps))
@@ -122,7 +123,7 @@ def embedding(
         raise Refused("an embedding's gradients depend on all rows of a batch: leave scale_grad_by_freq out")
     if isinstance(indices, torch.Tensor):
         return to.reshape(pick(to, to.value(weight), 0, indices), result)
-    table, x = name("a table", weight), to.value(indices)
+    table, x = name("an embedding table", weight), to.value(indices)
     assert isinstance(weight, Weight)
     to.choose(x, weight.shape[0])
     return to.add("embedding", result, x=x, weight=table)
@@ -149,7 +150,10 @@ def attention(
             "attention alone to 0 (of a TransformerEncoderLayer: `layer.self_attn.dropout = 0.0`)"
         )
     if enable_gqa:
-        raise Refused("attention has fewer key heads than query heads (enable_gqa): repeat keys and values before it")
+        raise Refused(
+            "attention has fewer key heads than query heads (enable_gqa): repeat the keys and values for each query "
+            "head"
+        )
     adds = False
     if isinstance(attn_mask, torch.Tensor):
         # Usual masks are 0 and minus infinity, and the most usual one has a word of its own.

@@ -78,7 +78,7 @@ def loaded(
     other = [name for name in state if name not in own]
     # PyTorch has parameters without dimensions, jobs have none.
     shapes = [name for name in state.keys() & own.keys() if (*state[name].shape,) != ((*own[name].shape,) or (1,))]
-    problems = {"it lacks": missing, "the module has no": other, "the shapes differ for": shapes}
+    problems = {"the released model lacks": missing, "the module has no": other, "the shapes differ for": shapes}
     if any(problems.values()):
         told = "; ".join(f"{what} {', '.join(sorted(names))}" for what, names in problems.items() if names)
         raise ValueError(f"this released model does not match {type(module).__name__}: {told}")

@@ -33,7 +33,10 @@ def recurrent(
     """The states at all times, and those at the end; nothing for the cell state of an LSTM."""
     before = hx if isinstance(hx, (list, tuple)) else [hx]
     if not all(isinstance(state, torch.Tensor) and not state.any() for state in before):
-        raise Refused("a recurrent layer has a custom initial state: put that in front of the sequence")
+        raise Refused(
+            "a recurrent layer has a custom initial state: use the default of zeros, and prepend the state's values "
+            "to the input sequence"
+        )
     directions, each = 1 + bidirectional, 4 if has_biases else 2
     if len(params) != num_layers * directions * each:
         raise Refused("a recurrent layer projects its state: leave proj_size out, and add a linear layer after it")

@@ -129,7 +129,7 @@ def flip(to: Steps, x: Operand, dims: Sequence[int], **_: Any) -> Value:
 def index(to: Steps, x: Operand, indices: Sequence[Optional[Operand]], result: Shape, **_: Any) -> Value:
     named = [(dim, entry) for dim, entry in enumerate(indices) if entry is not None]
     if len(named) != 1:
-        raise Refused("uses several index lists at once: index along one dimension after the other")
+        raise Refused("forward() uses several index lists at once: index along one dimension after the other")
     return to.reshape(pick(to, to.value(x), *named[0]), result)
 
 
@@ -139,7 +139,7 @@ def pick(to: Steps, x: Value, dim: int, positions: Operand) -> Value:
         raise Refused("a shape depends on the record: multiply by a mask instead")
     if positions.dtype == torch.bool:
         if positions.dim() > 1:
-            raise Refused("indexes with a mask over several dimensions: reshape to one dimension first")
+            raise Refused("forward() indexes with a mask over several dimensions: reshape to one dimension first")
         positions = positions.nonzero()
     numbers = [number % x.shape[dim] for number in positions.reshape(-1).tolist()]
     # Neighbours are one slice.
@@ -199,7 +199,7 @@ KNOWN.update({"var": partial(variance, False), "std": partial(variance, True)})
 @known("linalg_vector_norm")
 def length(to: Steps, x: Operand, ord: float, result: Shape, dim: Dims = None, **_: Any) -> Value:
     if ord != 2:
-        raise Refused(f"takes a norm of order {ord}: only order 2 is supported")
+        raise Refused(f"forward() takes a norm of order {ord}: only order 2 is supported")
     # The root of zero has no gradient.
     return to.map("sqrt", to.map("clamp", reduction("sum", to, to.map("pow", x, 2), result, dim), 1e-24))
 

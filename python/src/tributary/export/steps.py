@@ -89,7 +89,9 @@ class Steps:
     def choose(self, x: Value, count: int) -> None:
         """Notes that a value chooses from a table of so many rows."""
         if x not in self._rows:
-            raise Refused("an embedding index is computed: pass the index to forward() as it is")
+            raise Refused(
+                "an embedding index is computed: pass the index to forward() as an input, and use it unchanged"
+            )
         for source in self._rows[x]:
             self.tables[source].add(count)
 
@@ -122,7 +124,7 @@ class Steps:
         shape = tuple(tensor.shape) or (1,)
         numbers = _short(tensor.detach().to(torch.float32).reshape(-1).tolist())
         if any(math.isnan(number) or number == math.inf for number in numbers):
-            raise Refused("has a constant with NaN or infinity: a job holds finite numbers")
+            raise Refused("forward() has a constant with NaN or infinity: a job supports only finite constants")
         if -math.inf in numbers:
             masked = tensor == -math.inf
             return self.fill(self.value(tensor.masked_fill(masked, 0)), self.value(masked), -math.inf)
@@ -150,7 +152,7 @@ class Steps:
         """``x``, but where the mask is not 0 something else."""
         number = _number(filling, x)
         if number == math.inf:
-            raise Refused("fills with infinity: a job supports only finite numbers and minus infinity")
+            raise Refused("forward() fills with infinity: the fill value must be finite or minus infinity")
         if number is None:
             return self.add("fill", x.shape, x=x, mask=mask, y=self.value(filling))
         return self.add("fill", x.shape, x=x, mask=mask, number="lowest" if number == -math.inf else number)

@@ -21,9 +21,11 @@ def check_options(target: Optional[str], text: bool, intervals: Sequence[float])
     if target not in TARGETS:
         raise ExportError(f'target must be "inputs" or "features", and not {target!r}')
     if text:
-        raise ExportError("text tokens cannot be a regression target: leave `target` out, or `text`")
+        raise ExportError("text tokens cannot be a regression target: omit either `target` or `text`")
     if intervals:
-        raise ExportError("a network learns times to an event or a `target`, and not both: leave one of them out")
+        raise ExportError(
+            "a network learns times to an event or a `target`, and not both: omit `intervals` or `target`"
+        )
 
 
 def given_back(to: Steps, answer: Value, example: Sequence[Tensor], pictures: Sequence[bool]) -> Value:

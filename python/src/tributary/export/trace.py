@@ -37,8 +37,9 @@ BAG = (
     "nn.Embedding and mean(1), or sum(1)"
 )
 PACKED = (
-    "forward() packs sequences of several lengths (pack_padded_sequence), and a job's records have one length: hand them "
-    "to the recurrent layer as they are, and take the mean or the maximum of its outputs in place of the last one"
+    "forward() packs sequences of several lengths (pack_padded_sequence), and a job's records all have the same "
+    "length: pass them to the recurrent layer unpacked, and take the mean or the maximum of its outputs in place of "
+    "the last one"
 )
 BATCH_NORM = (
     "{what}: it mixes the records of a batch, so per-record gradients do not exist. tributary.group_norm(model) puts "
@@ -79,7 +80,7 @@ def steps_of(
             elif kind == InputKind.PARAMETER and node.users:
                 raise ExportError(
                     f"{name} is frozen, and its values are not in the file of `base`: unfreeze it, or save the module as "
-                    "it is (safetensors.torch.save_model) and name that file"
+                    "it is (safetensors.torch.save_model) and pass that file as `base`"
                 )
             else:
                 values[node] = held[name].detach()
@@ -168,10 +169,10 @@ def _refuse(node: fx.Node, changed: Mapping[str, str]) -> None:
     if node.name in changed:
         raise place.error(
             f'forward() changes the buffer "{changed[node.name]}": between two batches a model keeps its parameters '
-            "and nothing else. Compute it anew, or make it a parameter"
+            "and nothing else. Recompute the buffer in every call, or make it a parameter"
         )
     if name in READS_VALUES:
-        raise place.error("a shape, or a number in Python, depends on the record: multiply by a mask instead")
+        raise place.error("a tensor's shape or a Python scalar depends on the record: multiply by a mask instead")
     is_random = isinstance(node.target, torch._ops.OpOverload) and torch.Tag.nondeterministic_seeded in node.target.tags
     if is_random and name not in KNOWN:
         raise place.error("forward() draws random numbers: only nn.Dropout is supported, which drops single elements")

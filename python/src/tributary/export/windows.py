@@ -78,7 +78,7 @@ def pool(
     **_: Any,
 ) -> Value:
     if divisor_override is not None or unless(1, spread(dilation, dims)):
-        raise Refused("pooling has a dilation or a custom divisor: leave it out")
+        raise Refused("pooling has a dilation or a custom divisor: omit dilation and divisor_override")
     size, around = spread(kernel_size, dims), unless(0, spread(padding, dims))
     # PyTorch's word for the size of the windows is an empty list.
     step = spread(stride, dims) or size

@@ -24,7 +24,7 @@ JOB_OPTION = re.compile(r"--job ([\w.-]+)")
 
 
 class FederationError(RuntimeError):
-    """A command or a job has failed. The message is that of the command, or the job's reason."""
+    """A command or a job has failed. The message is that of the command, or the job's failure reason."""
 
     def __init__(
         self, message: str, code: int | None = None, job: str | None = None
@@ -132,7 +132,8 @@ def run(
                 output.text = stdout.read().decode(errors="replace")
                 if comeback is not None and child.returncode == 0:
                     Display().say(
-                        f"It was submitted: {comeback.format(output.last_line())} reattaches to it."
+                        f"The submission completed despite the interruption: {comeback.format(output.last_line())} "
+                        "reattaches to it."
                     )
                 elif job := _job_in([*output.notes, rest]):
                     Display().say(comeback_hint(job))
@@ -182,7 +183,7 @@ def _error(command: str, code: int, output: Output) -> FederationError:
             + f"\nKeyword arguments are the options of `tributary {command} --help`"
         )
     if not message:
-        ending = signal.Signals(-code).name if code < 0 else f"code {code}"
+        ending = signal.Signals(-code).name if code < 0 else f"exit code {code}"
         message = "\n".join(
             [f"`tributary {command}` ended with {ending}", *output.notes[-5:]]
         )

@@ -59,7 +59,8 @@ class Federation(ABC):
 
     Keyword arguments that a method does not list are options of its command: ``records_per_person=3`` is
     ``--records-per-person 3``, and ``again=True`` is ``--again``. All methods that submit a job take ``study`` and
-    ``project``, and with ``plan=True`` they return a ``Plan`` and cost nothing. Failures raise ``FederationError``.
+    ``project``, and with ``plan=True`` they return a ``Plan`` and spend no privacy budget. Failures raise
+    ``FederationError``.
     """
 
     def __init__(self, progress: bool) -> None:
@@ -83,10 +84,11 @@ class Federation(ABC):
         search: str | None = None,
         by_agency: bool = False,
     ) -> pandas.DataFrame:
-        """The datasets of all agencies or, with ``table``, the columns of one with their bounds and values.
+        """The datasets of all agencies or, with ``table``, that dataset's columns with their bounds and categories.
 
         Args:
-            table: A dataset's name. Its columns have the widest bounds of all agencies, and all of their values.
+            table: A dataset's name. Each column is listed with the widest bounds and the union of the category values
+                over all agencies.
             search: Only list the datasets that match all of these words.
             by_agency: With ``table``, give a row for each column and agency.
         """
@@ -94,7 +96,7 @@ class Federation(ABC):
             return datasets_frame(self._datasets(search or ""))
         if search is not None:
             raise TypeError(
-                "search finds datasets, and table names one: give one of them"
+                "pass either `search`, to find datasets, or `table`, to list one dataset's columns"
             )
         return columns_frame(self._entries(table), by_agency)
 
@@ -112,7 +114,8 @@ class Federation(ABC):
         """Runs an SQL query. A result column ``n`` has its 95 % interval in the columns ``n_low`` and ``n_high``.
 
         The frame's ``attrs`` have ``epsilon``, ``delta``, ``agencies``, ``job`` and ``warnings``. Options include
-        ``noise``, ``within``, ``person`` and ``again``.
+        ``noise`` (the noise multiplier), ``within`` (the 95 % margin of error of a count, in rows), ``person`` (the
+        person identifier column) and ``again`` (rerun the query instead of returning a stored answer).
         """
         data = self._ask("query", {**options, "plan": plan, "format": "report"}, [sql])
         return Plan(data) if plan else answer_frame(data)
@@ -176,8 +179,9 @@ class Federation(ABC):
     ) -> Any:
         """Estimates Kaplan-Meier curves, as in ``survival("Surv(days, died) ~ arm", "visits")``.
 
-        ``breaks`` are the ends of the time intervals; ``every``, ``intervals`` and ``until`` choose equal ones. Other
-        arguments are as for ``regress``.
+        ``breaks`` are the ends of the time intervals; for intervals of equal width, pass ``every`` (their width) or
+        ``intervals`` (their number), and optionally ``until`` (the end of the last one). Other arguments are as for
+        ``regress``.
         """
         options = {**options, "breaks": _listed(breaks), "where": where}
         return self._analyse("survival", [formula, table], epsilon, plan, options)
@@ -215,8 +219,8 @@ class Federation(ABC):
     ) -> Any:
         """Describes ``columns`` for each group of ``by``, with standardised differences.
 
-        ``categorical`` names columns of numbers that are codes, and ``clip`` gives columns narrower bounds. Other arguments
-        are as for ``regress``.
+        ``categorical`` names numeric columns to treat as categories, and ``clip`` gives columns narrower bounds. Other
+        arguments are as for ``regress``.
         """
         names = {
             "columns": _listed(columns),
@@ -263,10 +267,11 @@ class Federation(ABC):
         plan: bool = False,
         **options: Any,
     ) -> Any:
-        """Writes synthetic tables, on which ``tributary.local`` prepares an analysis.
+        """Writes synthetic tables, on which you can develop an analysis with ``tributary.local``.
 
-        ``from_cards=True`` draws from the catalogue's bounds and costs nothing; ``epsilon`` measures noisy marginals. Without
-        ``out`` the folder is a temporary one.
+        ``from_cards=True`` draws random values within the bounds on the dataset cards, and spends no privacy budget.
+        With ``epsilon``, rows are generated from noisy marginal distributions of the real data, at that privacy cost.
+        ``out`` is the output folder, by default a temporary one.
         """
         folder = absolute(out) if out is not None else temporary_folder() / "synthetic"
         options = {
@@ -307,7 +312,7 @@ class Federation(ABC):
             target: The column to predict.
             epsilon: The privacy cost to each agency; ``None`` for no differential privacy.
             settings: Any keys of the job file, such as ``{"evaluation.every": 5}``.
-            plan: Whether to return the job file and its cost instead.
+            plan: Whether to return the job file and its privacy cost instead.
             options: Those of ``tributary job new``, such as ``family``, ``ignore``, ``positive``, ``duration`` and
                 ``person``; and the settings that ``tributary.fit`` takes by name, such as ``rounds`` and ``depth``.
         """

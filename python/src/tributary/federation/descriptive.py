@@ -1,4 +1,4 @@
-"""The results of ``survival`` and ``table1``. A withheld figure is NaN."""
+"""The results of ``survival`` and ``table1``. A value that is withheld as unreliable is NaN."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Survival(Result):
     """Kaplan-Meier curves by group."""
 
     def summary(self) -> pandas.DataFrame:
-        """A row for each group: its size, its events, and its median survival time with a 95 % interval."""
+        """A row for each group: its size, number of events, and median survival time with a 95 % interval."""
         rows = []
         for curve in self.data["curves"]:
             median = curve.get("median") or {}

@@ -39,7 +39,8 @@ def local(
 ) -> LocalFederation:
     """Opens ``folder/AGENCY/TABLE.csv`` (or another format) as a simulated federation, which spends no budget.
 
-    Bounds and values are read from the files, so the noise gives no privacy: results are as sensitive as the tables.
+    Bounds and category values are read from the files, so the noise gives no privacy: results are as sensitive as the
+    tables.
 
     Args:
         folder: The folder with a subfolder for each agency, or the result of ``synthesize``.

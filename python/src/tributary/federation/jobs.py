@@ -61,7 +61,7 @@ class Job(ABC):
     def wait(
         self, timeout: float | None = None, *, progress: bool | None = None
     ) -> Any:
-        """Waits for the job, and returns its result: a ``TrainedModel``, a frame or an analysis.
+        """Waits for the job, and returns its result: a ``TrainedModel``, a query's data frame or an analysis result.
 
         Neither Ctrl-C nor a timeout ends the job.
 

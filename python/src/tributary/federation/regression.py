@@ -16,7 +16,11 @@ RATIO_COLUMNS = ("ratio", "ratio_low", "ratio_high")
 
 
 class Regression(Result):
-    """A fitted regression. Standard errors cover sampling error and noise. A withheld term is NaN everywhere."""
+    """A fitted regression.
+
+    Standard errors account for sampling error and privacy noise. If a term cannot be estimated reliably, it is
+    withheld: all of its values are NaN.
+    """
 
     def summary(self) -> pandas.DataFrame:
         """A row for each term: estimate, standard error, 95 % interval, p-value, ratio, and why it is ``withheld``.
@@ -29,7 +33,7 @@ class Regression(Result):
 
     @property
     def params(self) -> pandas.Series[float]:
-        """The coefficients, on the linear scale."""
+        """The coefficients, on the scale of the linear predictor, such as log-odds."""
         return self.summary()["estimate"]
 
     @property
@@ -91,7 +95,7 @@ class Regression(Result):
         references = [
             f"{column} = {level}" for column, level in self.data["references"].items()
         ]
-        sentences = [", ".join(counts), "Intervals are 95 %"]
+        sentences = [", ".join(counts), "Intervals are 95 % confidence intervals"]
         if self.data["ratio_name"]:
             sentences.append(f"Ratios are {self.data['ratio_name']}s")
         if references:

@@ -41,7 +41,8 @@ def connect(
     """Opens a real federation, and checks that its aggregator accepts the identity.
 
     Args:
-        identity: The folder that ``tributary connect`` has created. The default is ``TRIBUTARY_IDENTITY``.
+        identity: The folder that ``tributary connect`` has created. The default is the value of the environment
+            variable ``TRIBUTARY_IDENTITY``.
         aggregator: With ``token_file``, the aggregator's address: the identity is created if its folder does not exist.
         token_file: The file with the one-time token from the central team.
         study: A study for all calls.
@@ -241,7 +242,7 @@ class RemoteJob(Job):
             return answer_frame(data)
         if analysis not in RESULTS:
             raise FederationError(
-                f"this package does not support the analysis {analysis!r}: upgrade it", job=self.id
+                f"this package does not support the analysis {analysis!r}: upgrade tributary-federated", job=self.id
             )
         return RESULTS[analysis](data)
 

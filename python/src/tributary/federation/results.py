@@ -96,7 +96,7 @@ class Result(ABC):
         return "\n".join(parts)
 
     def save(self, path: AnyPath) -> Path:
-        """Writes a file by its extension: the table (``.csv``), the figure (``.svg``), both (``.html``), or ``.json``."""
+        """Writes the table (``.csv``), the figure (``.svg``), both (``.html``) or the full result (``.json``)."""
         file = Path(path).expanduser()
         suffix = file.suffix.lower()
         if suffix == ".csv":
@@ -123,7 +123,7 @@ class Result(ABC):
             )
         else:
             raise ValueError(
-                f"{file.name}: the name must end in .csv, .svg, .html or .json; a Table 1 also in .md"
+                f"{file.name}: the name must end in .csv, .svg, .html or .json (or .md, for a result of table1)"
             )
         return file
 

@@ -75,10 +75,12 @@ class Study:
     def wait(
         self, timeout: float | None = None, *, at_least: int | None = None
     ) -> Study:
-        """Waits until every agency has decided or, with ``at_least``, until so many have approved. Returns the study.
+        """Waits until every agency has decided or, with ``at_least``, until that many have approved.
+
+        Returns the study.
 
         Raises:
-            FederationError: If the study is over, or no agency, or fewer than ``at_least``, can still approve it.
+            FederationError: If the study has ended, or can no longer reach ``at_least`` approvals (by default, one).
             TimeoutError: After ``timeout`` seconds.
         """
         shown = display(self._progress)

@@ -19,7 +19,7 @@ PURPOSE = "Synthetic tables are for preparing analyses, not for conclusions."
 
 
 class Synthetic:
-    """Synthetic tables in ``folder/AGENCY/TABLE.csv``. ``tributary.local(synthetic)`` runs every method on them."""
+    """Synthetic tables in ``folder/AGENCY/TABLE.csv``. ``tributary.local(synthetic)`` opens them as a federation."""
 
     def __init__(
         self,
@@ -78,7 +78,10 @@ class Synthetic:
         return rows
 
     def save(self, folder: AnyPath) -> Path:
-        """Copies the tables into a new folder. Without ``out``, the originals are removed when Python exits."""
+        """Copies the tables into a new folder.
+
+        If ``synthesize`` was called without ``out``, the originals are removed when Python exits.
+        """
         return Path(shutil.copytree(self.folder, Path(folder).expanduser()))
 
     def _files(self) -> list[Path]:
@@ -102,4 +105,4 @@ class Measurement(Result):
         return f"Measurement of about {self.data['rows']:,} rows for synthetic tables"
 
     def _remarks(self) -> list[str]:
-        return ["Repeat the synthesize call to get the tables: it costs nothing more."]
+        return ["Repeat the synthesize call to get the tables: it spends no further privacy budget."]

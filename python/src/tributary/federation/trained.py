@@ -54,7 +54,10 @@ class TrainedModel:
         return None
 
     def predict(self, table: Table, **more: Any) -> NDArray[Any]:
-        """The most probable label of each row, or the expected number. Arguments are those of ``Model.predict``."""
+        """The most probable label of each row, or the predicted value of a regression.
+
+        Arguments are those of ``Model.predict``.
+        """
         classes = self.classes_
         if classes is None:
             return self.model.predict(table, **more)

@@ -57,7 +57,9 @@ def load_base(request: Mapping[str, Any], device: Device) -> Any:
         raise Refusal(f"the base model uses the model types {', '.join(unlisted)}, which the policy's transformers_model_types lacks")
     task = request["task"]
     if architecture.choose_task(config, task.endswith("classification")) != task:
-        raise Refusal(f"a {config.model_type} model cannot do the task {task}: pin the job again")
+        raise Refusal(
+            f"a {config.model_type} model cannot do the task {task}: pin the job again with `tributary model pin`"
+        )
     _check_claims(config, request)
     device.check_room(request["device_bytes"])
     # The tensors are memory-mapped, and are converted one at a time.
@@ -76,7 +78,10 @@ def load_base(request: Mapping[str, Any], device: Device) -> Any:
     unread = sorted({*report["missing_keys"], *(mismatch[0] for mismatch in report["mismatched_keys"])})
     unread = [name for name in unread if not name.startswith(("pooler.", "contact_head."))]
     if unread:
-        raise Refusal(f"the weights do not fit config.json: {len(unread)} tensors, such as {unread[0]}, are missing or misshapen")
+        raise Refusal(
+            f"the weights do not fit config.json: {len(unread)} tensors, such as {unread[0]}, are missing or have the "
+            "wrong shape"
+        )
     for module in base.modules():
         # On some CPUs bitsandbytes would repack its weights in the first pass, into a form without a backward pass.
         if hasattr(module, "support_avx512bf16_for_cpu"):
@@ -87,19 +92,21 @@ def load_base(request: Mapping[str, Any], device: Device) -> Any:
 def _check_claims(config: Any, request: Mapping[str, Any]) -> None:
     """The node's estimate of memory and its limit on the context rest on what the job says about its base."""
     found = architecture.describe(config, request["task"])
-    remedy = f"pin the job again with transformers {transformers.__version__}"
+    remedy = f"pin the job again with `tributary model pin`, using transformers {transformers.__version__}"
     # The node itself has checked the sizes of a base that the libtorch trainer knows too.
     claimed = {"dense_attention": False, **request["architecture"]} if request["architecture"] else {}
     for name, value in claimed.items():
         if name != "maps" and found[name] != value:
-            raise Refusal(f"the job states {name} = {value}, and the base has {found[name]}: {remedy}")
+            raise Refusal(f"the job states {name} = {value}, but the base model has {found[name]}: {remedy}")
     maps = {group["name"].format(block): group for group in found["maps"] for block in group["blocks"]}
     for adapted in request["maps"]:
         if any(maps.get(adapted["name"], {}).get(side) != adapted[side] for side in ("inputs", "outputs")):
-            raise Refusal(f"the base has no linear layer {adapted['name']} of the job's size: {remedy}")
+            raise Refusal(
+                f"the base model has no linear layer {adapted['name']} of the size that the job states: {remedy}"
+            )
     pixels = request["pixels"]
     if pixels and pixels["height"] * pixels["width"] > MAX_PIXEL_RATIO * architecture.image_side(config) ** 2:
-        raise Refusal(f"the job's model.resolved.pixels are larger than the base's images: {remedy}")
+        raise Refusal(f"the job's model.resolved.pixels are larger than the base model's input images: {remedy}")
 
 
 def _add_adapters(base: Any, request: Mapping[str, Any]) -> list[torch.Tensor]:
@@ -113,7 +120,10 @@ def _add_adapters(base: Any, request: Mapping[str, Any]) -> list[torch.Tensor]:
         peft.inject_adapter_in_model(peft.LoraConfig(r=request["rank"], lora_alpha=request["alpha"], target_modules=names), base)
     # PEFT matches the ends of names, and a further adapter would keep random values.
     if {name for name, module in base.named_modules() if hasattr(module, "lora_A")} != set(names):
-        raise Refusal("PEFT puts adapters on other layers than the job names: choose fewer model.lora.targets or another base")
+        raise Refusal(
+            "PEFT puts adapters on other layers than the job names: choose fewer model.lora.targets or another base "
+            "model"
+        )
     layers = [base.get_submodule(name) for name in names]
     return [part["default"].float().weight.requires_grad_() for layer in layers for part in (layer.lora_A, layer.lora_B)]
 

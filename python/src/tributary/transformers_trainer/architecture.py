@@ -55,10 +55,13 @@ def read_config(text: str) -> Any:
     if not is_known:
         raise Refusal(
             f"model_type is {json.dumps(model_type)}, which transformers {transformers.__version__} does not implement. "
-            "Code that comes with a model is never run: choose another base"
+            "Code that comes with a model is never run: choose another base model"
         )
     if settings.get("quantization_config"):
-        raise Refusal('this base model is stored quantised: choose the original one, and set precision = "4bit" at the nodes')
+        raise Refusal(
+            'this base model is stored quantised: choose its unquantised version, and set precision = "4bit" at the '
+            'nodes'
+        )
     try:
         return transformers.CONFIG_MAPPING[model_type].from_dict(settings)
     except Exception as error:
@@ -71,7 +74,9 @@ def choose_task(config: Any, has_labels: bool) -> str:
     if has_labels:
         reads = model_class(config, "text_classification").main_input_name
         if config.is_encoder_decoder or reads not in ("input_ids", "pixel_values"):
-            raise Refusal(f"{name} is not an encoder of texts or images, so it cannot learn a label: choose another base")
+            raise Refusal(
+                f"{name} is not an encoder of texts or images, so it cannot learn a label: choose another base model"
+            )
         return "text_classification" if reads == "input_ids" else "image_classification"
     task = "seq2seq" if config.is_encoder_decoder else "causal"
     # An encoder with a language modelling head would see the tokens that it has to predict.

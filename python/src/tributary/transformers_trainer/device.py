@@ -70,7 +70,10 @@ def open_device(compute: Mapping[str, Any], gpu: int) -> Device:
     """Opens GPU number ``gpu`` or the CPU, as ``compute`` allows, and loads what cannot be loaded in the full sandbox."""
     gpus = 0 if compute["device"] == "cpu" else torch.cuda.device_count()
     if compute["device"] == "cuda" and not gpus:
-        raise Refusal('device "cuda": PyTorch finds no GPU. Check the driver and the service\'s devices, or choose "auto"')
+        raise Refusal(
+            'device "cuda": PyTorch finds no GPU. Check the driver and that the service may access the GPU devices, '
+            'or choose "auto"'
+        )
     device = Device(f"cuda:{gpu}" if gpus else "cpu", compute["precision"], compute["threads"], gpus)
     torch.set_num_threads(device.threads)
     if device.is_gpu:

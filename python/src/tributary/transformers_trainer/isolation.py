@@ -103,8 +103,9 @@ class IsolatedTask:
                 self.compute(self.task.gradient, *record)
             if not torch.equal(self._finite_gradient(records[0]), expected):
                 raise Refusal(
-                    "with this base and device a record's gradient may depend on other records, since the same record "
-                    "gives two different gradients. That would break the privacy bound: choose another base or device"
+                    "with this base model and device, a record's gradient may depend on other records, since the same "
+                    "record gives two different gradients. That would break the privacy bound: choose another base "
+                    "model or device"
                 )
             report_progress()
 

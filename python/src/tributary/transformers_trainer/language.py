@@ -42,7 +42,7 @@ class LanguageTask:
         self._has_encoder = bool(config.is_encoder_decoder)
         self._selects_logits = "logits_to_keep" in inspect.signature(model.base.forward).parameters
         if vocabulary > model.base.get_input_embeddings().weight.shape[0]:
-            raise Refusal(f"the tokenizer has {vocabulary} tokens, and the base has fewer embeddings")
+            raise Refusal(f"the tokenizer has {vocabulary} tokens, but the base model has fewer embeddings")
 
     def made_up_records(self) -> list[tuple[torch.Tensor, float]]:
         """A short record, those that take the most memory, and two very short ones."""

@@ -46,12 +46,13 @@ ENVIRONMENT = {
 def main() -> int:
     """Runs the program, and returns its exit code."""
     parser = argparse.ArgumentParser(
-        prog=NAME, description="Trains adapters with transformers and PEFT. Nodes and simulations start it by themselves."
+        prog=NAME,
+        description="Trains adapters with transformers and PEFT. Nodes and simulations start it automatically.",
     )
     describe = parser.add_subparsers(dest="command").add_parser(
         "describe", help="print the sizes and linear layers of the model whose config.json is on standard input"
     )
-    describe.add_argument("--labels", action="store_true", help="for a classification head")
+    describe.add_argument("--labels", action="store_true", help="describe the model as used for classification")
     args = parser.parse_args()
     os.environ.update(ENVIRONMENT)
     # With this package, transformers and bitsandbytes would download kernels from the model hub and run them.

@@ -34,7 +34,7 @@ class Channel:
         """Exactly ``count`` bytes, in a writable buffer that a tensor can use without a copy."""
         buffer = bytearray(count)
         if count and self._stream.readinto(buffer) != count:
-            raise EOFError("the caller ended within a frame")
+            raise EOFError("the node or simulation closed the connection in the middle of a frame")
         return buffer
 
     def write(self, header: Any, numbers: bytes = b"") -> None:

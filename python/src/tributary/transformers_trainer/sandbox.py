@@ -47,7 +47,9 @@ def lock_files(confinement: Mapping[str, Any], assets: str | None) -> bool:
     # A node's keys lie beside its base models.
     exposed = [folder for folder in libraries if models and Path(assets or "").parent.resolve().is_relative_to(folder)]
     if exposed:
-        raise Refusal(f"the data directory lies in {exposed[0]}, which the trainer must read: move it elsewhere")
+        raise Refusal(
+            f"the data directory lies in {exposed[0]}, which the trainer must read: move the data directory elsewhere"
+        )
     handled = (1 << FILE_RIGHTS.get(version, 16)) - 1
     # TCP since version 4; abstract sockets and signals since version 6.
     attributes = struct.pack("QQQ", handled, 3 * (version >= 4), 3 * (version >= 6))

@@ -24,7 +24,9 @@ from .protocol import Channel, Refusal
 #: Least seconds between two reports of progress within a batch.
 PROGRESS_INTERVAL = 0.25
 
-OUT_OF_MEMORY = 'memory ran out: set precision to "mixed" or "4bit", or gradient_checkpointing = true, or shorten the context'
+OUT_OF_MEMORY = (
+    'memory ran out: set precision to "mixed" or "4bit", or gradient_checkpointing = true, or reduce data.text.context'
+)
 
 #: A header, and the numbers that follow it.
 Answer = tuple[Any, bytes]
@@ -114,7 +116,9 @@ class Server:
         if self._isolated is not None and network == self._network:
             return self._isolated
         if "adapters" not in network:
-            raise Refusal("this is the transformers trainer: name it in transformers_program, not in trainer_program")
+            raise Refusal(
+                "this is the transformers trainer: set its path in transformers_program, not in trainer_program"
+            )
         self._isolated = None
         gc.collect()
         request, inputs, outputs = network["adapters"], network["inputs"], network["outputs"]
@@ -137,7 +141,7 @@ def _evaluate(isolated: IsolatedTask, method: Any, call: Call) -> Answer:
         found = [isolated.compute(task.predict, row) for row in rows]
         parts = [task.predict_without_input() if part is None else part for part in found]
     else:
-        raise Refusal(f"this model cannot answer the call {method}")
+        raise Refusal(f"this model does not support the trainer call {method}")
     numbers = b"".join(part.cpu().numpy().tobytes() for part in parts)
     return {"Numbers": {"length": len(numbers) // 4}}, numbers
 
