@@ -113,7 +113,7 @@ fn a_project_is_made_joined_used_and_closed() {
     let end = "## Non-member\n```sh\ntributary node study list --data-dir usda --all --json\nkill $(jobs -p)\nwait\n```\n";
     let stdout = run_page(&[set_up, &page("central/projects.md"), end].concat(), dir.path());
     for (title, expected) in [
-        ("Create a project", &["project returns is created"][..]),
+        ("Create a project", &["project returns was created"][..]),
         ("Join as an agency", &["approved the project returns", "joined until "]),
         ("Work in a project", &["4 of 5 agencies", "researcher/ada  project returns"]),
         ("Project isolation", &["\n[]\n"]),

@@ -1,7 +1,7 @@
 //! The published sums of a job's evaluation and fairness rounds, and the partial model state that they determine.
 
 use tributary_job::evaluation::Keep;
-use tributary_job::model::history::{Best, Evaluations};
+use tributary_job::model::history::{BestEvaluation, Evaluations};
 use tributary_job::{ModelState, Normalisation, Operation, Plan};
 use tributary_store::{Store, StoreError};
 
@@ -17,7 +17,8 @@ pub fn state_without_parameters(
     let evaluations = plan.rules.map(|rules| {
         let sums = decode_sums(plan, sums);
         let best = rules.evaluate(&sums).best.filter(|_| rules.keep == Keep::Best);
-        let best = best.map(|best| Best { evaluation: best as u32, parameters: Vec::new() });
+        let best =
+            best.map(|best| BestEvaluation { evaluation: best as u32, parameters: Vec::new() });
         Evaluations { sums, best }
     });
     ModelState {
