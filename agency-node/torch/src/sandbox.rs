@@ -92,7 +92,7 @@ fn filter_calls_with(
     let files = match (lock.is_enforced, lock.allows_gpu) {
         (true, false) => "file access limited to base models",
         (true, true) => "file access limited to base models, libraries and the GPU",
-        (false, _) => "unrestricted file access",
+        (false, _) => "file access limited only by user permissions",
     };
     match filter_result {
         Ok(()) => Ok(format!("no network, no other programs, {files}")),

@@ -267,6 +267,5 @@ fn compare_text_equal(
             name.text,
             shown.join(", ")
         )
-        .replace("' Its", "'. Its")
     }))
 }

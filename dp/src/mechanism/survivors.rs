@@ -3,9 +3,10 @@
 //! With t survivors and c colluders the guarantee counts on `h_t = t - c` honest noise shares. A release is derived for
 //! the largest t, called T, which has the smallest share. An attempt for a smaller t scales the share's sigma by
 //! `sqrt(h_T / h_t)`, so its `h_t` honest shares have at least the total variance of the release's `h_T`, and the
-//! accounted epsilon against the colluders holds. For the other adversaries, either t shares or one share is unknown.
-//! The unknown noise then has a variance proportional to `t / (t - c)` or `1 / (t - c)`. Neither shrinks as t falls, so
-//! T is the worst case against those adversaries, too.
+//! accounted epsilon against the colluders holds. All t shares are unknown to the public and to an aggregator without
+//! colluders, and one share is unknown to a coalition of all parties but one node. The unknown noise then has a
+//! variance proportional to `t / (t - c)` or `1 / (t - c)`. Neither shrinks as t falls, so T is the worst case against
+//! those adversaries, too.
 
 use super::parameters::{NoiseScope, ReleaseParameters};
 use super::release::{Release, SLACK};

@@ -63,6 +63,10 @@ fn each_cell_is_trained_once_and_is_independent_of_parallelism() {
         assert!(steps.iter().any(|step| step.contains("of 14 cells done, about")), "{steps:?}");
         let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
         assert_eq!(read("results.md"), table);
+        assert!(
+            read("means.csv").contains("each alone, no privacy"),
+            "the CSV label must not change"
+        );
         let csv = read("results.csv");
         assert!(csv.lines().count() == 15 && csv.contains(",seconds,agencies,run,name\n"), "{csv}");
         for plot in ["comparison.svg", "learning.svg", "against-epsilon.svg"] {

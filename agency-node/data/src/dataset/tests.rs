@@ -1,4 +1,4 @@
-//! Inputs, statistics and persons of small tables.
+//! Tests of encoding model inputs, computing column statistics and grouping rows by person, on small tables.
 
 use tributary_job::Normalisation;
 

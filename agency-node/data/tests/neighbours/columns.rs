@@ -20,7 +20,8 @@ impl CaseGenerator {
     }
 }
 
-/// A kind of column.
+/// A kind of column. The kind "monthly dates" has only first days of months, such as `3/1/2024`, so its cells do not
+/// show whether the day or the month comes first.
 pub struct Kind {
     pub name: &'static str,
     /// The typical cells. Each row draws one of them at random.

@@ -48,7 +48,7 @@ impl Event {
             }
             Self::Approved { job, dataset, steward, expires, by, .. } => {
                 format!(
-                    "{steward} approved job {} on {dataset} until {expires} ({by})",
+                    "{steward} approved job {} on {dataset} until {expires} (entered by {by})",
                     short_hash(job)
                 )
             }
@@ -74,7 +74,7 @@ impl Event {
                 let networks =
                     if *own_networks { ", including its jobs' custom networks" } else { "" };
                 format!(
-                    "{steward} approved study {study} of {dataset} until {expires}{networks} ({by})"
+                    "{steward} approved study {study} of {dataset} until {expires}{networks} (entered by {by})"
                 )
             }
             Self::StudyDenied { study, by, reason } => {

@@ -50,7 +50,6 @@ impl Contribution for Training {
     }
 
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
-        // In the description, "at most in all" refers to the number of vectors in the whole job, including retries.
         let content = match plan.calibration() {
             Some(_) => "; the last rounds sum labels and prediction errors to calibrate the model",
             None if plan.sums_histograms() => {

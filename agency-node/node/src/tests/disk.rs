@@ -37,8 +37,8 @@ pub(super) struct Disk {
     just_restarted: bool,
     /// Frames that were sent without a durable charge.
     pub(super) uncharged_frames: Vec<String>,
-    /// The attempts' context hashes for the masked vectors that were at least partly sent, each with the vector's hash
-    /// if the upload completed.
+    /// For each masked vector that was at least partly sent: its attempt's context hash and, if the upload completed,
+    /// the vector's hash.
     pub(super) sent_vectors: Vec<(String, Option<String>)>,
     /// Whether the connection is closed before the next upload.
     pub(super) drops_next_upload: bool,

@@ -120,7 +120,7 @@ impl Ca {
                 );
                 println!(
                     "keep a copy of ca-next-key.pem with your secrets: from now on you need that file to restore a \
-                     backup without keys"
+                     backup that does not include the private keys"
                 );
                 println_hint!(
                     "members switch to the new authority automatically; see `aggregator ca status`"

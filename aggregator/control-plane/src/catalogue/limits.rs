@@ -88,7 +88,7 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     lines.push((
         "colluders",
         format!(
-            "a job must tolerate collusion by at least {colluders} and at least {percent:.0} % of its agencies"
+            "a job must tolerate collusion by at least {colluders} of its agencies, and by at least {percent:.0} % of them"
         ),
     ));
     if let Some(Budget { epsilon, delta, .. }) = limits.budget {

@@ -32,7 +32,7 @@ pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, Opera
         spec.agencies.iter().filter(|a| project.exclusion_reason(a, &spec.dataset).is_some());
     let missing: Vec<&str> = missing.map(String::as_str).collect();
     let note = format!(
-        "note: the job waits until project {name} is joined by {}; `aggregator project show {name}` shows their decisions",
+        "note: the job waits for {} to join project {name}; `aggregator project show {name}` shows their decisions",
         missing.join(", ")
     );
     Ok(if missing.is_empty() { Vec::new() } else { vec![note] })

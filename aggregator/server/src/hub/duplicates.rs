@@ -57,7 +57,7 @@ impl Hub {
         if let Some(shortfall) =
             ledger_heads::describe_ledger_lag(hello, known).filter(|_| is_other_process)
         {
-            let why = format!("that stays connected because this node's {shortfall}");
+            let why = format!("(this node's {shortfall})");
             let text = self.duplicates.duplicate_message(agency, address, &why);
             return Err((SessionRefusalCode::Replaced, text));
         }
@@ -98,9 +98,10 @@ impl DuplicateNodes {
     /// `why`.
     fn duplicate_message(&self, agency: &str, address: &str, why: &str) -> String {
         let other = self.newest.get(agency).map_or("?", |(_, other)| other);
+        // The remedy comes first, because the protocol truncates long messages.
         format!(
-            "two copies of the data directory of {agency} are in use: by this node at {address}, and by a node at \
-             {other} {why}. Stop the unwanted copy permanently"
+            "two copies of the data directory of {agency} are in use. Stop the unwanted copy permanently: this node at \
+             {address}, or the node at {other} {why}"
         )
     }
 }

@@ -142,8 +142,9 @@ impl Provider {
         }
     }
 
-    /// Checks the client's secret or key by redeeming a code that does not exist: a provider authenticates the client before
-    /// it looks at the code (RFC 6749, 4.1.3 and 5.2).
+    /// Checks the client's secret or key by redeeming a code that does not exist: a provider normally authenticates the
+    /// client before it looks at the code (RFC 6749, 4.1.3 and 5.2). If it checks the code first, wrong credentials go
+    /// undetected.
     pub fn check_credentials(&self) -> Result<(), Refusal> {
         let dummy_secret = Secret::generate().map_err(Refusal::Internal)?;
         let (status, document) = self.request_tokens(&dummy_secret, &dummy_secret.state())?;

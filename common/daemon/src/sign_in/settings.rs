@@ -40,7 +40,8 @@ pub struct ProviderSettings {
     /// Scopes to ask for besides `openid`.
     #[serde(default = "default_scopes")]
     pub scopes: Vec<String>,
-    /// Assurance levels to ask for. The ID token's `acr` has to be one of them, unless `required_claims` lists others.
+    /// Assurance levels to ask for. The ID token's `acr` has to be one of them, unless `required_claims` has an entry
+    /// for `acr`, which then replaces this check.
     #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "list_or_words")]
     #[schemars(with = "Vec<String>")]
     pub acr_values: Vec<String>,

@@ -42,9 +42,9 @@ pub struct Quality {
 #[serde(deny_unknown_fields)]
 pub struct Figure {
     /// The metric's name. Classifiers: `accuracy`, `log_loss`, `auc`, `calibration_error`. Language models: `accuracy`,
-    /// `bits_per_token`, `perplexity`. Numeric targets: `mean_squared_error`, plus `r_squared` and
-    /// `mean_absolute_error` for a numeric label. Counts: `explained_deviance`, `mean_poisson_deviance`,
-    /// `mean_absolute_error`.
+    /// `bits_per_token`, `perplexity`. Models that predict the features of an unlabelled table: `mean_squared_error`.
+    /// Numeric labels: `mean_squared_error`, `r_squared`, `mean_absolute_error`. Count labels: `explained_deviance`,
+    /// `mean_poisson_deviance`, `mean_absolute_error`.
     pub name: String,
     /// The metric's unit.
     pub unit: String,
@@ -68,7 +68,7 @@ pub(super) fn quality(
     let (pointwise, simultaneous) = (point.measured?, point.among_all?);
     let wording = job.wording();
     let data = &job.spec().data;
-    let (is_language_model, has_numeric_target) =
+    let (is_language_model, targets_are_features) =
         (data.is_language_model(), data.targets_are_features());
     let losses = (pointwise.log_loss, simultaneous.log_loss);
     let scale = LabelScale::from_data(data, &state.normalisation);
@@ -86,7 +86,7 @@ pub(super) fn quality(
             ),
             (nats_to_bits(&losses.0), nats_to_bits(&losses.1)),
         )
-    } else if has_numeric_target {
+    } else if targets_are_features {
         figure(
             MEAN_SQUARED_ERROR,
             wording.pick(

@@ -79,7 +79,7 @@ def filter_calls(confinement: Mapping[str, Any]) -> bool:
 def describe(files_are_locked: bool, calls_are_filtered: bool, uses_gpu: bool) -> str:
     """What holds, in words for the node's log."""
     allowed = "base models, libraries and the GPU" if uses_gpu else "base models and libraries"
-    files = f"file access limited to {allowed}" if files_are_locked else "unrestricted file access"
+    files = f"file access limited to {allowed}" if files_are_locked else "file access limited only by user permissions"
     if calls_are_filtered:
         return f"no network, no other programs, {files}"
     if not files_are_locked and sys.platform == "linux":

@@ -96,8 +96,8 @@ impl Tables {
         }
     }
 
-    /// Warns about classes that no record has. This is only a warning, because a long class list may have unused
-    /// entries. A class that only some agencies lack is not reported.
+    /// Warns about classes that no record has. A long class list may have unused entries, so this fails only if all
+    /// records have the same class. A class that only some agencies lack is not reported.
     fn absent_classes(
         &self,
         spec: &DataSpec,
@@ -323,7 +323,7 @@ mod tests {
         let (data, tables) = tables(dir.path(), &job, &rows);
         let warnings = tables.check(&job, &data).unwrap();
         let expected =
-            "north, east, south, west, isle: 4 % of x1 is below -4 or above 4 and counts";
+            "north, east, south, west, isle: 4 % of x1 is below -4 or above 4 and is clamped";
         assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
         let drafted = DataSpec { bounds_from: BoundsFrom::Table, ..job.data };
         assert_eq!(tables.out_of_bounds_warnings(&drafted), Vec::<String>::new());

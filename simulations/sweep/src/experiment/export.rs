@@ -101,7 +101,7 @@ pub fn means(rows: &[Row], runs: &[Run]) -> Frame {
     let real =
         |extract: &dyn Fn(&Row) -> Option<f64>| Column::Real(rows.iter().map(extract).collect());
     frame.push("problem", text(&|row| row.problem.clone()));
-    frame.push("label", text(&Row::label));
+    frame.push("label", text(&Row::export_label));
     frame.push("what", text(&|row| row.what.name()));
     frame.push("mode", text(&|row| strip_settings(&row.settings, &row.mode).to_owned()));
     frame.push("target", real(&|row| row.target));

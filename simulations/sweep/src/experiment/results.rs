@@ -184,9 +184,18 @@ impl Row {
 
     /// Returns a short label. For a baseline it includes the data settings, if those vary.
     pub fn label(&self) -> String {
+        self.label_with("single agency")
+    }
+
+    /// Like [`Row::label`], in the fixed wording of CSV and Parquet exports.
+    pub fn export_label(&self) -> String {
+        self.label_with("each alone")
+    }
+
+    fn label_with(&self, single_agency_label: &str) -> String {
         let what = match self.what {
             TrainingMethod::Pooled => "pooled",
-            TrainingMethod::Alone => "single agency",
+            TrainingMethod::Alone => single_agency_label,
             TrainingMethod::Cyclic => "cyclic",
             TrainingMethod::Federated => return self.mode.clone(),
         };

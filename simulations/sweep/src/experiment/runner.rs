@@ -85,7 +85,14 @@ impl<'a> Runner<'a> {
         let points = experiment.curve.unwrap_or(DEFAULT_CURVE_POINTS);
         let has_other_curve = cell.method == TrainingMethod::Federated && points != legacy_points;
         let curve = has_other_curve.then(|| format!("curve {points}"));
-        let optional_parts = [&faults, &condition_text, &settings, &curve];
+        // `sites` changes the test tables of personalised models. With numeric predictions, the cached run does not
+        // show which tables were used, so `matches_sites_setting` cannot detect the change.
+        let is_personalised =
+            cell.method == TrainingMethod::Federated && !cell.job.training.personal.is_empty();
+        let sites =
+            (experiment.sites && is_personalised && cell.job.data.has_numeric_predictions())
+                .then(|| "sites".to_owned());
+        let optional_parts = [&faults, &condition_text, &settings, &curve, &sites];
         parts.extend(optional_parts.into_iter().filter_map(|part| part.as_deref()));
         let parts: Vec<&[u8]> = parts.into_iter().map(str::as_bytes).collect();
         result_key::key("tributary/utility/v1", &cell.job, &parts)
@@ -97,8 +104,8 @@ impl<'a> Runner<'a> {
         Ok(run.filter(|run| self.matches_sites_setting(sweep_cell, run)))
     }
 
-    /// Whether a cached run has per-agency results exactly if the sweep asks for them. `sites` is not part of the cache
-    /// key, because adding it would invalidate the results that earlier releases cached.
+    /// Whether a cached run has per-agency results exactly if the sweep asks for them. `sites` is usually not part of
+    /// the cache key, because adding it would invalidate the results that earlier releases cached.
     fn matches_sites_setting(&self, sweep_cell: &SweepCell, run: &Run) -> bool {
         let expects_sites =
             self.sweep.experiment.sites && !sweep_cell.cell.job.data.has_numeric_predictions();

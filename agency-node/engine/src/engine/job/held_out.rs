@@ -23,8 +23,8 @@ pub(in crate::engine) struct HoldoutPin {
 }
 
 impl ActiveJob {
-    /// Pins the loaded table before the first charge that depends on the split, and returns its fingerprint on that
-    /// occasion only.
+    /// Pins the loaded table before the first charge that depends on the split, and returns its fingerprint. Returns
+    /// `None` if this call pins nothing.
     pub(in crate::engine) fn pin_table(&mut self) -> Option<String> {
         let kind = self.running.as_ref()?.kind();
         let depends_on_split = !self.cost.as_ref()?.releases.get(&kind)?.part.is_all();

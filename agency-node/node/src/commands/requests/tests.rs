@@ -235,7 +235,7 @@ async fn query_brief_shows_the_query_and_its_budget_share() {
     let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
     let text = render(&context.brief(&job));
     for expected_text in [
-        "WHAT IS ASKED\n  For all rows, grouped by y (0, 1): the number of rows; the sum of x",
+        "REQUESTED QUERY\n  For all rows, grouped by y (0, 1): the number of rows; the sum of x",
         "The node sends one masked vector of 12 sums.",
         "no row count except the declared one and the noisy counts above",
         "x (a number)",
@@ -358,7 +358,7 @@ async fn accepted_query_stays_viewable_after_its_request_is_evicted() {
     let request = context.request(&hash[..12]).await.unwrap();
     assert_eq!(request_status(&context, &request).state, "over");
     assert!(
-        render(&context.brief(&context.parse_job(&request).unwrap())).contains("WHAT IS ASKED")
+        render(&context.brief(&context.parse_job(&request).unwrap())).contains("REQUESTED QUERY")
     );
 }
 

@@ -97,7 +97,7 @@ pub struct HeadHasher {
 
 impl fmt::Debug for HeadHasher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Marks(<redacted>)")
+        f.write_str("HeadHasher(<redacted>)")
     }
 }
 

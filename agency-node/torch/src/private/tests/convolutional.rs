@@ -19,7 +19,7 @@ fn network(kind: Kind, channels: &[u32], outputs: i64) -> (Parameters, Convoluti
 
 /// Clipped sums match the naive loop to 1e-6, both per record and per person.
 #[test]
-fn sums_are_those_of_a_loop_over_records() {
+fn clipped_sums_match_a_naive_loop() {
     for kind in KINDS {
         for (channels, outputs) in [(&[5][..], 1), (&[5, 9], 3)] {
             let (p, network) = network(kind, channels, outputs);

@@ -118,7 +118,7 @@ pub(super) fn separation(design: &Design, step: &[f64]) -> AnalysisError {
     ))
 }
 
-/// Describes an iteration that has run out of rounds.
+/// Returns the error for a fit that did not converge within its rounds.
 pub(super) fn no_convergence(design: &Design, step: &[f64]) -> AnalysisError {
     AnalysisError(format!(
         "the fit did not converge; the estimates of {} were still changing. Look for separation, extreme values or nearly \

@@ -35,7 +35,7 @@ fn spare_attempts_become_empty_rounds_unless_budget_is_reserved() {
 }
 
 #[test]
-fn reserved_attempts_with_dropouts_give_the_version_12_plan() {
+fn reserving_spare_attempts_and_allowing_dropouts_costs_the_same_as_version_12() {
     let settings = "reserve_spare_attempts = true\nalways_allow_dropouts = true";
     assert_eq!(plan(&job_text(100, settings)).privacy, version_12(&job_text(100, "")).privacy);
 }

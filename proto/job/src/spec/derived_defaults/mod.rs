@@ -210,9 +210,9 @@ impl JobSpec {
         self.open.noise.fill(self);
     }
 
-    /// Takes the method and the shape of trees from the job whose model this one continues, as far as the file has left
-    /// them open. Defaults differ between manifest versions, and a model can only be continued with the tree settings
-    /// with which it was trained.
+    /// Takes the method and the shape of trees from the job whose model this one continues, unless the job file sets
+    /// them. Defaults differ between manifest versions, and a model can only be continued with the tree settings with
+    /// which it was trained.
     pub fn inherit_defaults_from(&mut self, earlier: &Self) {
         if self.privacy.mode.is_private() == earlier.privacy.mode.is_private() {
             self.open.trees.inherit(&mut self.model, &earlier.model);

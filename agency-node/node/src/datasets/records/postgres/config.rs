@@ -22,16 +22,18 @@ pub struct Config {
     pub database: String,
     /// The database role, which should have read-only access.
     pub user: String,
-    /// A file with the password, relative to this file: of mode 0600, or 0440 from systemd or Kubernetes.
+    /// A file with the password, relative to this file. Give it mode 0600; mode 0440, as set by systemd or Kubernetes,
+    /// is also accepted.
     pub password_file: Option<PathBuf>,
     /// An environment variable with the password.
     pub password_env: Option<String>,
-    /// Whether the connection is encrypted and the server checked; `off` for a socket if left out.
+    /// Whether the connection is encrypted and the server's certificate is verified. Default: `off` with `socket`, and
+    /// `verify` with `host`.
     pub tls: Option<Tls>,
     /// The CA certificates that issue the server's certificate, in PEM format and relative to this file. The default is
     /// the system's trust store. The built-in public certificate authorities are trusted in either case.
     pub ca: Option<PathBuf>,
-    /// Certificate of this client, PEM, relative to this file, with its key.
+    /// PEM file with the node's client certificate, relative to this file. It requires `client_key`.
     pub client_cert: Option<PathBuf>,
     /// The private key of the client certificate.
     pub client_key: Option<PathBuf>,
@@ -40,7 +42,8 @@ pub struct Config {
     /// Rows that are fetched at a time.
     #[serde(default = "fetch_rows")]
     pub fetch_rows: u32,
-    /// Maximum seconds that the database may spend on one fetch or on a query's sums.
+    /// Maximum seconds that the database may spend on fetching one batch of rows, or on computing the sums for a
+    /// researcher's query.
     #[serde(default = "timeout")]
     pub statement_timeout_seconds: u32,
     /// How much of a researcher's query the database computes; `rows` if left out.
