@@ -8,8 +8,8 @@ use std::process::Command;
 /// A table's file name and content.
 type File<'a> = (&'a str, Vec<u8>);
 
-/// Runs a query without noise, with each file as the table of one agency. Returns the CSV answer or the error, and
-/// standard error.
+/// Runs a query without noise, with each file as the table of one agency. Returns a pair: the result (the answer as
+/// CSV, or an error message) and the standard error output.
 fn run_query(files: &[File<'_>], arguments: &[&str]) -> (Result<String, String>, String) {
     let folder = tempfile::tempdir().unwrap();
     for (agency, (name, content)) in files.iter().enumerate() {
@@ -38,7 +38,7 @@ const BY_TOWN: &str = "SELECT town, SUM(x) AS x FROM t GROUP BY town";
 fn mixed_formats_and_encodings_give_a_consistent_answer() {
     let utf16 = "x\ttown\r\n1234,5\tKöln\r\n2\tBonn\r\n";
     let utf16 = [0xfeff].into_iter().chain(utf16.encode_utf16()).flat_map(u16::to_le_bytes);
-    // The decimal comma appears only in late rows.
+    // The decimal comma appears only in the last row, after 1500 rows of integers.
     let late_decimal_comma = format!("x,town\n{}\"1234,5\",Köln\n", "0,Bonn\n".repeat(1500));
     let files: [File<'_>; 6] = [
         ("t.csv", "x,town\n1234.5,Köln\n2,Bonn\n".into()),
@@ -96,7 +96,7 @@ fn unreadable_row_is_an_error_and_is_never_skipped() {
         assert!(error.contains("agency1: ") && error.contains(name), "{error}");
         assert!(!error.contains("[tables]") && !error.contains("mapping"), "{error}");
     }
-    // All rows are read if the query does not use the text column.
+    // Although the file is not UTF-8, all rows are read if the query does not use the text column.
     let non_utf8_file: File<'_> = ("t.csv", encode_windows_1252("x;town\n1,5;Köln\n2;Bonn\n"));
     assert_eq!(run_query(&[non_utf8_file], &[sum_sql]).0.as_deref(), Ok("x\n3.5\n"));
 }

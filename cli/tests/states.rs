@@ -32,7 +32,7 @@ const BIASED_STATES: [&str; 2] = ["mo", "ks"];
 /// The total privacy budget of each agency's dataset.
 const BUDGET: f64 = 4.0;
 
-/// Number of census runs, and the minimum number that must identify both states.
+/// Number of runs on census data. At least `MIN_DETECTIONS` of them must identify both biased states.
 const RUNS: u64 = 40;
 const MIN_DETECTIONS: usize = 34;
 
@@ -59,7 +59,7 @@ fn run(job: &JobSpec, (data, tables): (&DataDir, &Tables), seed: u64) -> (Replay
     (replayed, fairness)
 }
 
-/// Returns the repair job: `job` with the exclusion of training records that its fairness results recommend.
+/// Returns the repair job: a copy of `job` that excludes training records as recommended in `fairness`.
 fn repair_job(job: &JobSpec, fairness: &Fairness) -> JobSpec {
     let file =
         repair::write_repair_job("income", &toml::to_string(job).unwrap(), fairness).unwrap();

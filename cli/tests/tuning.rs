@@ -167,7 +167,7 @@ fn conversations_are_drafted_checked_and_tuned() {
     let template = "{% for m in messages %}{{ m.role[0] }}:{{ m.content }};{% endfor %}";
     fs::write(folder.join("small/chat_template.jinja"), template).unwrap();
     let line = |number: usize| {
-        // One conversation in ten has an unsupported role, and another is longer than the model's context.
+        // Of every ten conversations, one has an unsupported role and one is longer than the model's context.
         let (role, answer) = match number % 10 {
             0 => ("tool", "x".to_owned()),
             1 => ("assistant", "zq".repeat(40)),

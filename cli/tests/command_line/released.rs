@@ -6,8 +6,9 @@ use tributary_cli::respell_commands;
 
 use super::{flatten_matches, parse, parse_separate};
 
-/// Returns each command line of `released.txt`, and whether it must parse without any error. A line with an appended
-/// option may require or conflict with another option.
+/// Returns each command line of `released.txt`, and whether it must parse without any error. Each option listed after
+/// `|` in the file is appended to its command line to form an additional line. Such a line may fail, because the option
+/// may require or conflict with another one.
 fn released_lines() -> Vec<(String, bool)> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/command_line/released.txt");
     let text = std::fs::read_to_string(path).unwrap();

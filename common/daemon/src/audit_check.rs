@@ -11,7 +11,8 @@ use tributary_secagg::VerifyingKey;
 pub struct AuditLogCheck {
     /// An exported file to verify instead of the stored log.
     pub file: Option<PathBuf>,
-    /// The public key of the log's signer, in hex, for use without a data directory.
+    /// The public key of the log's signer, in hex, which is required if no data directory is given. It takes precedence
+    /// over the data directory's key.
     pub key: Option<String>,
     /// A head (the log's length and last hash, as `LENGTH:HASH`) that an earlier verification printed.
     pub head: Option<String>,

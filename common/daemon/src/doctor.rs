@@ -22,8 +22,9 @@ pub struct DoctorOptions {
     /// The same as `--format json`.
     #[arg(long, conflicts_with = "format")]
     json: bool,
-    /// Downgrade a problem that you accept to a note. Give the name that the report shows in brackets, such as
-    /// `operation:query`, or its part before the colon. May be repeated.
+    /// Report this problem as a non-blocking note. Give the name that the report shows in brackets, such as
+    /// `operation:query`. The part before the colon alone (`operation`) selects all problems of that check. May be
+    /// repeated.
     #[arg(long, value_name = "CHECK", value_delimiter = ',')]
     ignore: Vec<String>,
 }
@@ -33,7 +34,7 @@ enum ReportFormat {
     /// Human-readable text.
     #[default]
     Text,
-    /// One object with `ready`, `problems` and `notes`.
+    /// One JSON object with the fields `ready`, `problems` and `notes`.
     Json,
 }
 
@@ -42,11 +43,11 @@ enum ReportFormat {
 pub struct Finding {
     /// The stable name of the check, for scripts.
     pub check: &'static str,
-    /// The dataset, agency or operation that it is about, if any.
+    /// The dataset, agency or operation that the finding concerns, if any.
     pub subject: Option<String>,
     /// Description of the finding.
     pub message: String,
-    /// The shell command that fixes it. Words in capitals are for the operator to fill in.
+    /// The shell command that fixes the problem. Words in capitals are placeholders for the operator to fill in.
     pub fix: Option<String>,
 }
 
@@ -97,7 +98,7 @@ impl Report {
         push(&mut self.notes, check, &message)
     }
 
-    /// Adds a problem that involves a private key. If other users can read its file, the fix changes the mode.
+    /// Adds a problem that involves a private key. If other users can read its file, the suggested fix is `chmod 600`.
     /// `fallback_fix` is the fix for any other cause.
     pub fn key_problem(
         &mut self,

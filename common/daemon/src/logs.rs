@@ -35,8 +35,8 @@ fn translate_filter(filter: &str, moved: &[(&str, &str)]) -> String {
         .split(',')
         .map(|directive| directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len())))
         .collect();
-    // Sort by target length. Several directives may translate to the same path, where the last one wins, and that must
-    // be the one whose original target was the most specific.
+    // Sort by target length. If several directives translate to the same path, the last one takes effect, so the
+    // directive with the most specific original target must come last.
     directives.sort_by_key(|(target, _)| target.len());
     let mut translated = filter.to_owned();
     for (former, current) in moved {

@@ -9,7 +9,8 @@ use base64::engine::general_purpose::STANDARD;
 use rustls::{AlertDescription, CertificateError, RootCertStore};
 
 /// Returns the system's CA certificates as PEM, for sqlx, which otherwise trusts only a built-in list of public ones.
-/// Certificates that rustls cannot use are left out, because sqlx would refuse the whole list for one of them.
+/// Certificates that rustls cannot use are left out, because sqlx would refuse the whole list if it contained such a
+/// certificate.
 pub fn system_authorities_pem() -> Vec<u8> {
     let all = rustls_native_certs::load_native_certs().certs.into_iter();
     let usable = all.filter(|der| RootCertStore::empty().add(der.clone()).is_ok());

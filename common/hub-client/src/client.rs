@@ -67,9 +67,9 @@ impl Client {
         &self.http.settings.endpoint
     }
 
-    /// Downloads a model into a folder below `store`: the commit `revision`, or else the newest one. If the hub cannot
-    /// be asked for the newest, the one that was downloaded last is used. `check` validates the model's configuration
-    /// before the other files are downloaded.
+    /// Downloads a model into a folder below `store`: the commit `revision`, or the newest commit of `main` if
+    /// `revision` is `None`. In the latter case, the most recent download is used if the hub is unavailable or offline
+    /// mode is on. `check` validates the model's configuration before the other files are downloaded.
     ///
     /// # Errors
     /// [`HubError`].

@@ -31,7 +31,7 @@ pub(crate) enum Failure {
 
 /// A successful response.
 pub(crate) struct Body {
-    /// The position of its first byte in the file; 0 if the server ignored the range.
+    /// The position of the response body's first byte in the file; 0 if the server ignored the range.
     pub offset: u64,
     /// The length of the whole file, if the response holds only a byte range.
     pub total: Option<u64>,

@@ -21,7 +21,7 @@ pub struct Cluster {
     pub postgres: Postgres,
     /// The members, each with its own data directory.
     pub members: Vec<Aggregator>,
-    /// The members' names, which are their addresses under `[cluster]`.
+    /// The members' names, which are the values of their `[cluster] address` settings.
     pub names: Vec<String>,
 }
 

@@ -138,8 +138,8 @@ impl Postgres {
         started.map(drop).with_context(|| log_tail(&log, 10))
     }
 
-    /// Copies this server's data into the empty data directory of a stopped server, which then starts as its streaming
-    /// standby.
+    /// Copies this server's data into the empty data directory of `standby`, which must be stopped. When `standby` is
+    /// next started, it runs as a streaming standby of this server.
     ///
     /// # Errors
     /// If `pg_basebackup` fails.

@@ -33,7 +33,7 @@ impl S3 {
     /// The secret of the access key.
     pub const SECRET: &str = "only-for-this-server";
 
-    /// Starts a server if `weed` is on the `PATH` or was installed by the running `cargo xtask test --all`. Otherwise
+    /// Starts a server if `weed` is on the `PATH` or, during `cargo xtask test --all`, in `target/tools/bin`. Otherwise
     /// prints "skipped" and returns `None`.
     ///
     /// # Errors
@@ -125,7 +125,7 @@ impl Drop for S3 {
     }
 }
 
-/// Finds the `weed` executable on the `PATH`, and with `also_in_target` also in `target/tools/bin`.
+/// Finds the `weed` executable on the `PATH`, or, if `also_in_target` is true, in `target/tools/bin`.
 fn program(also_in_target: bool) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools/bin");

@@ -81,7 +81,7 @@ pub struct BackupPart {
     pub path: PathBuf,
     /// How a restore treats an existing file.
     pub rule: RestoreRule,
-    /// Whether the file is included only in backups with keys.
+    /// Whether the file is secret, and therefore backed up only if the caller asks to include the keys.
     pub secret: bool,
 }
 
@@ -188,8 +188,8 @@ impl Drop for StagingFolder {
     }
 }
 
-/// Restores a backup into a directory that has no state database. For a backup without keys, `keys` is a directory with
-/// the secret files. Existing secret files are kept.
+/// Restores a backup into a directory that has no state database. If the backup does not contain the secret files, they
+/// are copied from the directory `keys`. Existing secret files are kept.
 ///
 /// # Errors
 /// If the backup is damaged or conflicts with existing files. Nothing is changed in that case.

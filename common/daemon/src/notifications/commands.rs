@@ -12,14 +12,14 @@ const NO_TARGETS: &str = "no notification targets: the settings have no [[follow
 /// The command `follow`. `Dir` is the daemon's option that names its data directory.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command<Dir: clap::Args> {
-    /// List the notification targets, the events that each receives, and the number not yet delivered.
+    /// List the notification targets, the events that each receives, and the number of events not yet delivered to it.
     List(Dir),
     /// Send a test notification to each target and report any failures.
     Test {
         /// The data directory.
         #[command(flatten)]
         dir: Dir,
-        /// Test only this target, named as in `follow list`.
+        /// Test only the target with this name, as shown by `follow list`.
         #[arg(value_name = "TARGET")]
         name: Option<String>,
     },

@@ -10,32 +10,37 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields)]
 pub struct FollowConfig {
     /// The destination: `file:PATH`, `syslog:SOCKET`, `syslog+tcp://HOST:PORT`, `syslog+tls://HOST:PORT`, a webhook
-    /// `https://HOST/PATH` (`http` only to this machine), an OpenTelemetry collector `otlp+https://HOST:4318` (with the
-    /// same settings as a webhook), `mailto:ADDRESS,ADDRESS` or `command:/FULL/PATH`.
+    /// `https://HOST/PATH` (`http://` is allowed only for a loopback host), an OpenTelemetry collector
+    /// `otlp+https://HOST:4318` (to which the webhook settings apply, except `format`), `mailto:ADDRESS,ADDRESS` or
+    /// `command:/FULL/PATH`.
     pub to: String,
-    /// The target's name in logs, metrics and commands. How much of the audit log has been processed for the target is
-    /// stored under this name. Defaults to `to`, without the path for a webhook.
+    /// The target's name in logs, metrics and commands. The target's delivery position in the audit log is stored under
+    /// this name, so a renamed target counts as a new one. Defaults to the value of `to`; for a webhook or collector,
+    /// only its scheme, host and port are used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The kinds of notification to send, such as `waits` and `failed`. By default, files, syslog and collectors
-    /// receive the whole audit log, and other targets receive every kind.
+    /// receive the whole audit log, including entries that are not notifications, and other targets receive the
+    /// notifications of all kinds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only: Option<Vec<String>>,
-    /// Whether a webhook or command receives every entry of the audit log, starting with the first.
+    /// Whether a webhook or command receives every entry of the audit log, starting with the first, instead of only
+    /// notifications. Cannot be combined with `only`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub whole_record: bool,
-    /// Webhook: `json`, `slack`, `teams` or `google-chat`; inferred from the address by default. Syslog socket:
-    /// `rfc5424` (the default), or `rfc3164` for journald.
+    /// The message format. For a webhook: `json`, `slack`, `teams` or `google-chat`; inferred from the URL by default.
+    /// For `syslog:SOCKET`: `rfc5424` (the default), or `rfc3164` for journald.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format: Option<String>,
-    /// Webhook: a file that contains the URL's path, for services such as chat tools whose path is secret.
+    /// Webhook: a file that contains the URL's path, for services that put a secret in the path, such as chat tools.
+    /// The URL in `to` must then have no path or query.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path_file: Option<PathBuf>,
     /// Webhook: a file with the token for `Authorization: Bearer`. Mail: a file with an OAuth 2 access token for
     /// `user` (XOAUTH2), in place of a password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_file: Option<PathBuf>,
-    /// Webhook: a file with the secret that signs each call according to the Standard Webhooks specification.
+    /// Webhook: a file with the secret that signs each HTTP request according to the Standard Webhooks specification.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_file: Option<PathBuf>,
     /// Mail: the server, `smtp+starttls://HOST:587`, `smtps://HOST:465`, or without encryption `smtp://HOST:25`.

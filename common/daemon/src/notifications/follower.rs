@@ -365,7 +365,7 @@ fn push_halves<'a>(call: &'a [Notification], calls: &mut VecDeque<&'a [Notificat
     calls.push_front(first);
 }
 
-/// Removes the last notification of the last call if it is the entry `sequence`.
+/// Removes the last notification of the last call if that notification's sequence number is `sequence`.
 fn remove_last(sequence: u64, calls: &mut VecDeque<&[Notification]>) {
     if let Some((last, rest)) = calls.back().copied().and_then(<[Notification]>::split_last)
         && last.sequence == sequence

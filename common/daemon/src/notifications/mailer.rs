@@ -24,10 +24,10 @@ pub struct MailerConfig {
     pub smtp: String,
     /// The sender's address.
     pub from: String,
-    /// The account at the server.
+    /// The user name at the SMTP server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// A file with that account's password.
+    /// A file with the password of `user`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,
     /// A file with an OAuth 2 access token for `user` (XOAUTH2), in place of a password.

@@ -21,7 +21,8 @@ use super::notice::{Notification, Sender};
 use crate::https::read_certificates;
 use crate::machine;
 
-/// Facility `daemon`, with the severities `informational` and `notice`.
+/// Syslog priorities: facility `daemon` (3), with severity `informational` (6) for audit log lines and `notice` (5) for
+/// notifications.
 const AUDIT_LOG_PRIORITY: u8 = 3 * 8 + 6;
 const NOTIFICATION_PRIORITY: u8 = 3 * 8 + 5;
 
@@ -37,7 +38,7 @@ const MIN_REJECTION_WAIT: Duration = Duration::from_millis(200);
 /// `EMSGSIZE`: a datagram is larger than the socket's buffer.
 const MESSAGE_TOO_LONG: i32 = if cfg!(target_os = "linux") { 90 } else { 40 };
 
-/// The end of the path of journald's socket, to which `/dev/log` links where systemd runs.
+/// The end of the path of journald's socket, which is the target of the link `/dev/log` on systems with systemd.
 const JOURNALD_SOCKET: &str = "systemd/journal/dev-log";
 
 /// The header of messages to a local socket.

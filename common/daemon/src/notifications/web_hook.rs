@@ -180,7 +180,8 @@ impl WebHook {
         })
     }
 
-    /// Returns the cached client, or a new one if it has expired or `ca` has changed.
+    /// Returns the cached client, or a new one if the cached client has expired or the contents of the file `ca` have
+    /// changed.
     fn agent(&self) -> Result<ureq::Agent, String> {
         let ca = self
             .ca
@@ -205,7 +206,7 @@ impl WebHook {
     }
 }
 
-/// Loads the HMAC key: the Base64-decoded text after `whsec_`, or the secret's raw bytes.
+/// Loads the HMAC key: the Base64-decoded text after `whsec_`, or the secret's raw bytes if it lacks that prefix.
 fn signing_key(file: &Path) -> Result<hmac::Key, String> {
     let secret = network::read_secret_line(file)?;
     let bytes = Zeroizing::new(match secret.strip_prefix("whsec_") {

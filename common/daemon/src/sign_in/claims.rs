@@ -24,7 +24,7 @@ pub struct Claims {
     pub full_name: String,
     /// The organisation, or an empty string.
     pub organisation: String,
-    /// The email address that the provider has verified, in lower case; empty without one.
+    /// The email address that the provider has verified, in lower case; empty if there is no verified address.
     pub email: String,
     /// The user's groups, or the reason that they are unavailable.
     pub groups: Result<Vec<String>, Refusal>,

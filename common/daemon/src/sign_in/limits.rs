@@ -22,7 +22,8 @@ const MAX_CONCURRENT_CALLS: usize = 4;
 /// legitimate user by 128 / 8 = 16 seconds plus the provider's response time.
 const FAILURE_DELAY: Duration = Duration::from_millis(500);
 
-/// Maximum number of redeemed sign-ins to remember. Replaying a forgotten one achieves no more than starting a new one.
+/// Maximum number of entries in `RedeemedSignIns`. Replaying the callback of an evicted entry achieves no more than
+/// starting a new sign-in.
 const MAX_REDEEMED_SIGN_INS: usize = 4096;
 
 /// Maximum number of log lines per kind of refusal in one `WINDOW`.

@@ -48,7 +48,7 @@ pub enum Refusal {
         /// "past" or "future".
         side: &'static str,
     },
-    /// The token lacks a value that the settings require, such as an assurance level.
+    /// The token lacks a value that the settings require, such as an assurance level in the `acr` claim.
     #[error(
         "This site needs the claim \"{claim}\" to be {accepted}, but your organisation's sign-in provider sent \
          \"{found}\"."

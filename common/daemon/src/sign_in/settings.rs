@@ -24,11 +24,12 @@ pub struct ProviderSettings {
     /// This site's client ID at the provider. The redirect URI to register is the site's URL followed by
     /// `/sign-in/back`.
     pub client: String,
-    /// File with the client secret, readable only by the service's user; read at each sign-in. A public client has
-    /// none.
+    /// File with the client secret. It must be readable only by the service's user, and is read again at each sign-in.
+    /// Omit this setting for a public OAuth client, which has no secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_file: Option<PathBuf>,
-    /// File with the client's private key, in place of a secret (`private_key_jwt`): PEM, RSA, P-256 or P-384.
+    /// PEM file with the client's private key (RSA, P-256 or P-384), for authentication by `private_key_jwt`. An
+    /// alternative to `client_secret_file`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key_file: Option<PathBuf>,
     /// The key ID (`kid`) of `client_key_file` at the provider. Needed if the client has several registered keys.
@@ -40,19 +41,21 @@ pub struct ProviderSettings {
     /// Scopes to ask for besides `openid`.
     #[serde(default = "default_scopes")]
     pub scopes: Vec<String>,
-    /// Assurance levels to ask for. The ID token's `acr` has to be one of them, unless `required_claims` has an entry
-    /// for `acr`, which then replaces this check.
+    /// Assurance levels to request from the provider. If any are listed, the ID token's `acr` claim must be one of
+    /// them. If `required_claims` has an entry for `acr`, the claim is checked against that entry instead.
     #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "list_or_words")]
     #[schemars(with = "Vec<String>")]
     pub acr_values: Vec<String>,
-    /// Claims that the ID token has to have, each with the accepted values, as in `{ amr = ["mfa"] }`.
+    /// Claims that the ID token must contain, as in `{ amr = ["mfa"] }`. Each claim must have at least one of the
+    /// values listed for it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub required_claims: BTreeMap<String, Vec<String>>,
-    /// The `prompt` of every sign-in: `login`, `select_account` or `consent`. Default: `login` after a sign-out in the
-    /// same browser, and none otherwise.
+    /// The `prompt` parameter sent to the provider at every sign-in: `login`, `select_account` or `consent`. By
+    /// default, `login` is sent after a sign-out in the same browser, and the parameter is omitted otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
-    /// Whether to query the provider's UserInfo endpoint when the ID token lacks a needed groups or email claim.
+    /// Whether to query the provider's UserInfo endpoint when the ID token lacks the user's groups or verified email
+    /// address and this site needs that information.
     #[serde(default = "default_userinfo")]
     pub userinfo: bool,
     /// How a sign-out is forwarded to the provider. The calling code sets this field and the following ones.
@@ -76,8 +79,8 @@ pub enum SignOutMethod {
     /// Send the client ID and the ID token. The browser stays at the provider, so no redirect URI has to be registered.
     #[default]
     IdToken,
-    /// Send the client ID and the portal's URL with a trailing `/`, which must be registered as a redirect URI. Use
-    /// this for Login.gov.
+    /// Send the client ID and the portal's URL with a trailing `/`. That URL must be registered at the provider as a
+    /// post-logout redirect URI. Use this method for Login.gov.
     ClientId,
     /// Do not contact the provider. The user's session at the provider continues.
     Local,

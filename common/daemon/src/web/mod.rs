@@ -51,7 +51,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for reading the request body and starting the response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time after which a client that reads none of the response is disconnected.
+/// A client is disconnected if a write stays blocked for this long because the client has stopped reading.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum lifetime of a connection, even an active one. It is long enough for large downloads.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3600);

@@ -175,7 +175,7 @@ mod tests {
         let end_date = study.split_once("until = \"").unwrap().1;
         let year: u64 = end_date.split_once('-').unwrap().0.parse().unwrap();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-        // 31,622,400 seconds are a leap year, so the right side is at most the current year.
+        // A leap year has 31,622,400 seconds, so the right side of the comparison is at most the current year.
         assert!(year > 1970 + now / 31_622_400, "{end_date}");
     }
 
