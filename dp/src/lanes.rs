@@ -5,19 +5,19 @@
 //! reduction modulo 2^b equals addition modulo 2^b. Only wire packing and the decoding functions here therefore depend
 //! on b. Wraparound gives a wrong number but leaks nothing, because the reduction is applied after the noise is added.
 
-/// Two's complement modulo 2^32; shape `[d]` in, `[d]` out.
+/// Encodes each value as one lane, in two's complement modulo 2^32.
 pub fn to_lanes(values: &[i64]) -> Vec<u32> {
     values.iter().map(|v| *v as u32).collect()
 }
 
-/// Two's complement modulo 2^16, for sums of at most 16 bits; shape `[d]` in, `[d]` out.
+/// Encodes each value as one lane, in two's complement modulo 2^16, for sums of at most 16 bits.
 pub fn to_narrow_lanes(values: &[i64]) -> Vec<u16> {
     values.iter().map(|v| *v as u16).collect()
 }
 
 /// Decodes the lowest `bits` bits of every lane as a signed number in `[-2^(bits-1), 2^(bits-1))`, which equals the sum
-/// of the signed values if that sum is in the range. Higher bits are ignored. Shape `[d]` in, `[d]` out. `bits` is
-/// clamped to 1..=32.
+/// of the signed values if that sum is in the range. Higher bits are ignored. The result has one value per lane. `bits`
+/// is clamped to 1..=32.
 pub fn from_lanes(lanes: &[u32], bits: u8) -> Vec<i64> {
     let unused_bits = 32 - u32::from(bits.clamp(1, 32));
     lanes.iter().map(|l| i64::from((*l << unused_bits) as i32 >> unused_bits)).collect()
@@ -34,7 +34,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// The definition: the representative of `value` modulo 2^bits in `[-2^(bits-1), 2^(bits-1))`.
+    /// Reference implementation that returns the representative of `value` modulo 2^bits in
+    /// `[-2^(bits-1), 2^(bits-1))`.
     fn signed_residue(value: i64, bits: u8) -> i64 {
         let (modulus, half) = (1_i128 << bits, 1_i128 << (bits - 1));
         ((i128::from(value) + half).rem_euclid(modulus) - half) as i64

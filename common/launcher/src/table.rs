@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-/// The columns; `x1` and `x2` are numbers in [-1, 1] to begin with, and each agency adds a constant between -0.2 and
-/// 0.23 to `x1`. `kind` is a category, and `y` is the label.
+/// The CSV header. `x1` and `x2` are drawn uniformly from [-1, 1], and `x1` is then shifted by a per-agency constant
+/// between -0.2 and 0.23. `kind` is a category, and `y` is the label.
 pub const HEADER: &str = "x1,x2,kind,y";
 
 /// Generates a CSV table with a header line. The label is a noisy linear threshold function of all features. `seed`

@@ -12,7 +12,7 @@ use std::time::Duration;
 pub const STARTUP_TIME: Duration = Duration::from_secs(10);
 
 /// Name of the redirect file. It is a non-hidden file in the home directory, because sandboxed browsers, such as
-/// Ubuntu's, can read no others.
+/// Ubuntu's, can read neither hidden files nor files outside that directory.
 const PAGE: &str = "tributary-sign-in.html";
 
 /// A file that redirects to a link. It is deleted on drop, so keep it until the browser has read it ([`STARTUP_TIME`]).

@@ -1,8 +1,8 @@
 //! The memory of this process: the settings of the allocator, and the resident set size.
 
-/// The environment variable that makes glibc retain the memory of large vectors, grow the heap in large steps and use
-/// huge pages. The systemd service units also set the variable. These settings cut the training time of a decoder
-/// language model by a quarter.
+/// The name and value of the environment variable that makes glibc keep large freed allocations for reuse, grow the
+/// heap in large steps and use huge pages. The systemd service units also set the variable. These settings cut the
+/// training time of a decoder language model by a quarter.
 pub const ALLOCATOR: (&str, &str) = (
     "GLIBC_TUNABLES",
     "glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:\

@@ -13,8 +13,8 @@ pub fn choose(question: &str, choices: &[String]) -> Option<usize> {
     read_choice(question, choices, &mut input.lock(), &mut output)
 }
 
-/// Prompts until the user types one of the choices. The user types its text, because a menu number would be ambiguous
-/// when the choices are themselves numbers.
+/// Prompts until the user types one of the choices. The user types the choice's text, because a menu number would be
+/// ambiguous when the choices are themselves numbers.
 fn read_choice(
     question: &str,
     choices: &[String],

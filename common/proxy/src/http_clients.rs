@@ -1,5 +1,5 @@
-//! Applies the proxy environment variables (such as `HTTPS_PROXY` and `NO_PROXY`) to each request of a ureq agent, in
-//! place of ureq's own, different interpretation.
+//! Applies the proxy environment variables (such as `HTTPS_PROXY` and `NO_PROXY`) to each request of a ureq agent,
+//! replacing ureq's built-in handling, which interprets these variables differently.
 
 use std::io;
 use std::net::IpAddr;

@@ -61,8 +61,8 @@ impl ProxyVariables {
         &self.no_proxy
     }
 
-    /// The gRPC client's proxy for destinations of this scheme that [`Self::no_proxy`] does not exempt. As in curl, the
-    /// lower-case name wins.
+    /// The gRPC client's proxy for destinations of this scheme that [`Self::no_proxy`] does not exempt. As in curl, a
+    /// lower-case variable (`https_proxy`) takes precedence over its upper-case form.
     ///
     /// # Errors
     /// If the variable that applies is malformed. A client must not connect directly in that case.
@@ -74,8 +74,8 @@ impl ProxyVariables {
     }
 
     /// Returns an HTTP client's proxy for a destination. The rules are those of earlier releases, on which deployments
-    /// rely: the upper-case name takes precedence, the other scheme's variable is the last resort, and the default port
-    /// is 80.
+    /// rely: the upper-case name takes precedence, the other scheme's variable (such as `HTTP_PROXY` for an HTTPS
+    /// destination) is the last fallback after `ALL_PROXY`, and the default port is 80.
     pub(crate) fn http_client_proxy(
         &self,
         scheme: Scheme,

@@ -43,7 +43,8 @@ pub struct Reload<'a> {
 }
 
 impl Page<'_> {
-    /// Returns the URL of the navigation entry that contains a page's path, or an empty string.
+    /// Returns the URL of the navigation entry whose path equals `address` or is an ancestor of it, or an empty string
+    /// if there is none.
     pub fn section_of<'s>(sections: &[(&str, &'s str)], address: &str) -> &'s str {
         let contains_page = |section: &str| {
             let below = address.strip_prefix(section);

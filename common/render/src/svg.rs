@@ -179,7 +179,8 @@ pub fn spread(positions: &[f64], gap: f64) -> Vec<f64> {
     let mut order: Vec<usize> = (0..positions.len()).collect();
     order.sort_by(|a, b| positions[*a].total_cmp(&positions[*b]));
     let mut out = positions.to_vec();
-    // Move each pair that is too close apart symmetrically. This converges within a few iterations for short lists.
+    // If two neighbours are too close, move both by the same distance in opposite directions. This converges within a
+    // few iterations for short lists.
     for _ in 0..100 {
         for pair in order.windows(2) {
             let shortfall = gap - (out[pair[1]] - out[pair[0]]);

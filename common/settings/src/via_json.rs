@@ -63,7 +63,7 @@ impl JsonText {
         self.write_entries(['{', '}'], &mut entries, path)
     }
 
-    /// Writes an object, whose entries have keys, or an array.
+    /// Writes a JSON object or array. Only an object's entries have keys.
     fn write_entries(
         &mut self,
         [open, close]: [char; 2],

@@ -17,7 +17,7 @@ const MISSING: [&str; 13] = [
 
 /// Whether `text` is a missing-value marker.
 pub fn is_missing(text: &[u8]) -> bool {
-    // Fast path: the first byte rules out most cells, and no marker is longer than six bytes.
+    // Fast path: the first byte rules out most cells, and no missing-value marker is longer than six bytes.
     let has_marker_prefix = matches!(text, [b'n' | b'N' | b'<' | b'#' | b'\\' | b'-' | b'.', ..]);
     let matches_marker = |word: &&str| word.as_bytes().eq_ignore_ascii_case(text);
     has_marker_prefix && text.len() <= 6 && MISSING.iter().any(matches_marker)
@@ -43,7 +43,8 @@ pub(crate) fn is_yes_or_no(text: &[u8]) -> bool {
 #[derive(Debug, Clone, Default)]
 pub struct ValueIndex {
     exact: HashMap<Box<[u8]>, u32>,
-    /// By canonical key: the index, and whether the listed spelling is canonical. `None` if the key is ambiguous.
+    /// Maps a canonical key to the listed value's index and to whether its listed spelling is canonical. The entry is
+    /// `None` if the key is ambiguous.
     normalized: HashMap<String, Option<(u32, bool)>>,
     /// The indices of false and true, if the listed values are booleans or the only listed value means true.
     booleans: (Option<u32>, Option<u32>),
@@ -87,7 +88,8 @@ impl ValueIndex {
         };
         let has_two_boolean_words =
             || listed.exact.keys().filter(|text| is_yes_or_no(text)).count() == 2;
-        // A single true value counts as boolean. A single false value does not, because `f` often means female.
+        // A list with only one value counts as boolean if that value means true, but not if it means false, because `f`
+        // often means female.
         listed.booleans = match (listed.exact.len(), boolean_index(false), boolean_index(true)) {
             (2, no @ Some(_), yes @ Some(_)) | (1, no @ None, yes) => (no, yes),
             // A list with yes, no and further values, such as unknown.

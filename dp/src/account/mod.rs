@@ -3,8 +3,8 @@
 //!
 //! An account uses two accounting methods. The first is Gaussian differential privacy ([`GaussianLimit`]), which
 //! overcharges jobs with sampling rates of at least 0.1 by about one percent, and other jobs by more. The second is
-//! Renyi divergence at one order, which is tighter for very many small jobs. A job fits if either method has room. Once
-//! a job fits only the second, the first is permanently exhausted.
+//! Renyi divergence at one order, which is tighter for very many small jobs. A job fits if its cost is within the
+//! remaining budget under at least one method. Once a job fits only the second, the first is permanently exhausted.
 //!
 //! The combination is also a privacy filter: its guarantee holds even if jobs are chosen adaptively. Let A be the event
 //! that all spending stays within the first method's limit. Any event E splits into `E and A` and `E and not A`; in the
@@ -69,8 +69,8 @@ pub enum AccountingMethod {
 
 impl AccountTerms {
     /// Creates the terms for an epsilon and delta. Returns `None` if delta is below [`MIN_DELTA`] or not below 1, if no
-    /// order leaves anything to spend, or if epsilon is so large (above about 25) that the non-noise terms of a hundred
-    /// jobs use up half of delta.
+    /// Renyi order gives a positive budget, or if epsilon is so large (above about 25) that the non-noise terms of a
+    /// hundred jobs use up half of delta.
     pub fn new(epsilon: f64, delta: f64) -> Option<Self> {
         let reserved_delta_share = reserved_share(epsilon, delta)?;
         let order = best_order(epsilon, renyi::spendable_delta(delta, reserved_delta_share))?;

@@ -124,7 +124,8 @@ fn joined_terms_are_at_least_as_strict_as_both_accounts() {
         assert!(joint.can_replace(first) && joint.can_replace(second), "{first:?} {second:?}");
         assert_eq!(joint.epsilon, first.epsilon.min(second.epsilon));
         assert_eq!(joint.gaussian.is_none(), first.gaussian.is_none() && second.gaussian.is_none());
-        // Spending from either account gives at least the same epsilon under the joint terms.
+        // An amount spent in either account converts to an epsilon that is at least as large under the joint terms as
+        // under that account's own terms.
         for account in [first, second] {
             let mu_squared = account.gaussian.map_or(UNPRICED, |limit| limit.mu_squared);
             let half = Spent { rdp: account.rdp / 2.0, gaussian: mu_squared / 2.0 };

@@ -103,7 +103,7 @@ fn twice_atanh(s: f64) -> f64 {
     2.0 * s + 2.0 * s * higher_terms
 }
 
-/// `2^n` for whole numbers within the range of exponents.
+/// Returns `2^n`. `n` must be the exponent of a normal `f64`, from -1022 to 1023.
 fn power_of_two(n: i32) -> f64 {
     f64::from_bits(((n + 1023) as u64) << 52)
 }

@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn closed_forms() {
-        // Order 2: ln(1 + q^2 (e^{1/z^2} - 1)), also where the divergence is tiny.
+        // At order 2, the divergence is `ln(1 + q^2 (e^{1/z^2} - 1))`. The cases include very small divergences.
         for (q, z) in [(0.1_f64, 1.0_f64), (0.5, 3.0), (1e-6, 2.0), (1e-9, 50.0)] {
             let exact = (q * q * (1.0 / (z * z)).exp_m1()).ln_1p();
             let value = rdp_at_order(q, z, 2);

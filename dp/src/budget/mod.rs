@@ -32,12 +32,13 @@ pub const CRYPTO_ADVANTAGE: f64 = MASKING_FAILURE / (1_u64 << 24) as f64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Adversary {
-    /// The public, which sees the sums, with the minimum number of survivors for which nodes unmask a sum.
+    /// The public, which sees the sums, assuming that each round has only the minimum number of survivors for which
+    /// nodes unmask a sum.
     Observer,
     /// The public, assuming that every node survives every round. Privacy statements of format 1 list this adversary
     /// instead of `Observer`.
     Public,
-    /// The aggregator alone, with the minimum number of survivors.
+    /// The aggregator without colluders, assuming that each round has only the minimum number of survivors.
     Aggregator,
     /// The aggregator with the tolerated colluders among the survivors. The budget ledger charges this case.
     Colluders,

@@ -308,6 +308,6 @@ fn job_cost_is_the_maximum_over_disjoint_parts() {
     let [none, disjoint, overlapping] = [(0, Part::All), (3, Part::HeldOut), (3, Part::All)]
         .map(|(n, part)| noise(n, part).unwrap());
     assert!(disjoint == none && overlapping > 1.05 * none, "{none} {disjoint} {overlapping}");
-    // Held-out units alone would cost more than the target.
+    // The releases on the held-out units would by themselves exceed the target epsilon.
     assert!(matches!(noise(90, Part::HeldOut), Err(DpError::Unreachable { .. })));
 }

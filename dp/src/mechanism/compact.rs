@@ -33,10 +33,10 @@ pub(crate) const ROTATION_ERROR: f64 = 1e-6;
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Compact {
-    /// Quantisation steps per root-mean-square coordinate of a clipped contribution, 0.25 to 100. For d coordinates,
-    /// the scale is `resolution sqrt(d) / clip_norm`. Rounding adds about `1 / (8 resolution^2)` to the noise of a long
-    /// vector.
-    // `1 / (8 resolution^2)` is the relative increase in the noise's standard deviation.
+    /// The quantisation precision, from 0.25 to 100: the number of steps in `clip_norm / sqrt(d)`, which is the
+    /// root-mean-square coordinate of a clipped contribution with d coordinates. Values are multiplied by
+    /// `resolution * sqrt(d) / clip_norm` and rounded to integers. For large d, this rounding raises the required
+    /// standard deviation of the noise by a factor of about `1 + 1 / (8 * resolution^2)`.
     pub resolution: f64,
 }
 

@@ -50,7 +50,7 @@ pub struct ReleaseParameters {
     /// and at the same privacy cost: see [`Release::for_survivors`](super::Release::for_survivors).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fallback_survivors: Option<u16>,
-    /// Colluding nodes c. At least one is always assumed: any agency can subtract its own share.
+    /// The number c of colluding nodes. At least one is always assumed: any agency can subtract its own share.
     pub colluders: u16,
     /// Bound eta on floating-point error: one privacy unit changes a node's computed sum by at most
     /// `(1 + eta) * clip_norm`. If the error bound of a plain f64 sum of `max_units_per_node` terms is larger, that

@@ -131,7 +131,7 @@ fn draw_bar(
                 svg.line("reach", (x.at(end), middle - 5.0), (x.at(end), middle + 5.0));
             }
         }
-        // Only bounds are known, so draw an outline.
+        // The mark has bounds but no value, so draw only an outline.
         (None, Some(ends)) => draw_span("bound", ends),
         (None, None) => {}
     }

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::svg::{Scale, Svg, spread};
 
-/// Maximum number of stacked panels. Each holds one series per colour.
+/// Maximum number of stacked panels. Each panel holds up to `COLOURS` series.
 const MAX_PANELS: usize = 4;
 
 /// Minimum mean horizontal distance between adjacent positions, in SVG units, at which every point gets a dot.

@@ -14,7 +14,8 @@ use std::collections::BTreeMap;
 use self::text_layout::{clean, truncate_to_width, width, wrap_to_width};
 use crate::svg::Svg;
 
-/// Chart widths in SVG units: for wide windows and files, and for narrow windows.
+/// Chart widths in SVG units: `WIDE` for wide browser windows and standalone SVG files, and `NARROW` for narrow
+/// windows.
 const WIDE: f64 = 880.0;
 const NARROW: f64 = 300.0;
 

@@ -85,7 +85,7 @@ impl Reader<'_> {
         Some([hour, minute, second])
     }
 
-    /// Consumes a marker such as `AM`, `pm` or `p. m.`, and returns the hours to add.
+    /// Consumes a marker such as `AM`, `pm` or `p. m.`, and returns the hours to add: 0 for AM and 12 for PM.
     fn read_meridiem(&mut self) -> Option<i64> {
         let mut rest = *self;
         rest.skip_spaces();

@@ -18,7 +18,7 @@ type Uses = [(LossMechanism, u32)];
 const GRID_ERROR: f64 = 1e-3;
 /// Share of delta allowed for all truncated tails.
 const TRUNCATION_DELTA_SHARE: f64 = 1e-7;
-/// Points of the coarse grid that finds the saddle point.
+/// Number of points in the coarse grid that is used to find the saddle point.
 const COARSE_GRID_POINTS: f64 = 4096.0;
 /// Maximum number of points in a grid or window.
 const MAX_POINTS: f64 = (1 << 22) as f64;
@@ -67,7 +67,7 @@ struct Window {
     high: f64,
 }
 
-/// Grids with a common spacing, each with its number of uses.
+/// Loss distributions with a common grid spacing, each with the number of times that it is composed.
 struct Composition(Vec<(LossGrid, f64)>);
 
 impl Composition {

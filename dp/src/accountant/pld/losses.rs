@@ -213,7 +213,7 @@ fn binomial_weights(q: f64, group: u16) -> Vec<(f64, f64)> {
     let mut ln_weight = n * (-q).ln_1p();
     let mut weights = Vec::with_capacity(usize::from(group) + 1);
     for i in (0..=group).map(f64::from) {
-        // Smaller weights underflow to zero.
+        // Weights below about `exp(-745)` underflow to zero.
         if ln_weight > -745.0 {
             weights.push((i, ln_weight.exp()));
         }

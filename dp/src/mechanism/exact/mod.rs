@@ -12,9 +12,9 @@
 //! addition to the noisy sum; an adversary that does not see it learns less. Each value is rounded with its own
 //! randomness, whose distribution is the same in both cases. Given that randomness the two sums differ by exactly what
 //! the one unit adds: integers of L2 norm at most D, because [`Grid::round`] never leaves `[-steps, steps]`, whatever
-//! the value. Between two discrete Gaussians that are a vector of integers of norm D apart the Renyi divergence is the
-//! one that the privacy accountant assumes, in both directions (see `accountant/gaussian.rs`). As this holds for every
-//! outcome of the randomness, it holds for the joint distribution, and for an adversary that sees only the sum.
+//! the value. For two discrete Gaussians whose centres differ by an integer vector of norm D, the Renyi divergence is
+//! the one that the privacy accountant assumes, in both directions (see `accountant/gaussian.rs`). As this holds for
+//! every outcome of the randomness, it holds for the joint distribution, and for an adversary that sees only the sum.
 //!
 //! The clamp comes before the noise and never increases the distance between two integers; the reduction modulo 2^b
 //! (for lanes of b bits) comes after the noise. Neither therefore affects the argument, but an answer is wrong if

@@ -161,7 +161,7 @@ pub(super) fn coarsen(pld: &LossGrid) -> LossGrid {
     LossGrid { step: 2.0 * pld.step, first, mass, infinity: pld.infinity }
 }
 
-/// The loss of two independent releases on one grid.
+/// Returns the distribution of the summed loss of two independent releases, whose grids must have the same spacing.
 pub(super) fn compose_losses(a: &LossGrid, b: &LossGrid) -> LossGrid {
     truncate_tails(LossGrid {
         step: a.step,

@@ -264,7 +264,8 @@ impl Price {
     }
 }
 
-/// Returns the largest amount for which `fits` is true, rounded downwards, or `None` if it is negligible.
+/// Returns the largest amount for which `fits` is true, rounded downwards, or `None` if that amount is below about
+/// 1e-12.
 fn largest_fitting(fits: impl Fn(f64) -> bool) -> Option<f64> {
     let (mut low, mut high) = (0.0, 1.0);
     while fits(high) {

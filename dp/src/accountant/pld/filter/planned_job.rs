@@ -22,7 +22,7 @@ use crate::error::DpError;
 const TRUNCATION_DELTA_SHARE: f64 = 1e-3;
 /// The bisection for epsilon stops once `(high - low) / high` is at most this value, and returns `high`.
 const PRECISION: f64 = 1e-8;
-/// Relative error of sums over a loss distribution, per release.
+/// Allowance for the relative floating-point error of sums over a loss distribution, per release.
 const ROUNDING: f64 = 1e-11;
 /// Upper end of the search for epsilon.
 const MAX_EPSILON: f64 = 1e4;

@@ -32,7 +32,7 @@ const PRECISION: f64 = 2e-3;
 /// that cost more than the maximum are unaffordable.
 const MIN_PRICE_SHARE: f64 = 1e-6;
 const MAX_PRICE_SHARE: f64 = 4.0;
-/// Relative error of sums over a loss distribution, per release.
+/// Allowance for the relative floating-point error of sums over a loss distribution, per release.
 const ROUNDING: f64 = 1e-11;
 
 const DIRECTIONS: [Direction; 2] = [Direction::Remove, Direction::Add];

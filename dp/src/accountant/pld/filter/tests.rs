@@ -168,7 +168,7 @@ fn concurrent_callers_share_one_cached_price() {
     });
     let cached = limit.cache_entry(&noise, releases);
     assert!(prices.iter().all(|price| Some(price) == cached.get()));
-    // An empty budget needs no search for a price.
+    // With a budget limit of zero, the releases are priced as unaffordable without a search.
     let empty_budget = GaussianLimit { mu_squared: 0.0, ..limit };
     assert!(empty_budget.price(&noise, releases).unwrap().total_for(1) > 1e5);
 }

@@ -16,7 +16,8 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// The grid's points from `low` (at most 0) to `high` (at least 0), and two more at either end.
+    /// Creates a grid that covers the epsilons from `low` (at most 0) to `high` (at least 0), with two extra points at
+    /// each end.
     pub fn new(step: f64, low: f64, high: f64) -> Self {
         let first = (low / step).floor() as i64 - 2;
         let last = (high / step).ceil() as i64 + 2;
