@@ -75,7 +75,8 @@ impl View {
         }
     }
 
-    /// Creates the view of an API caller. A caller who is not a member is local and sees everything.
+    /// Creates the view of an API caller. `member` is `None` for a caller on the aggregator's own machine, who sees
+    /// everything.
     pub(crate) fn for_caller(store: &Store, member: Option<&Member>) -> Self {
         member.map_or_else(
             || Self::unrestricted(store),

@@ -18,7 +18,7 @@ use tributary_wire::session::{
 use crate::event::{Effect, Event, Refusal, Resume};
 
 /// The prefix of an agency's report that it cannot read its data. It means "technical problem at the agency"; the
-/// wording is frozen.
+/// wording must not change.
 const UNREADABLE_PREFIX: &str = "technical problem there";
 
 /// A job that cannot be offered.
@@ -87,13 +87,13 @@ impl Bridge {
         self.start = None;
     }
 
-    /// Sets the rank (the job's priority at nodes; lower goes first) that offers carry from now on: see
+    /// Sets the rank (the job's priority at nodes; lower goes first) that is sent in all subsequent job offers: see
     /// [`crate::precedence`].
     pub fn set_rank(&mut self, rank: Option<u64>) {
         self.offer.rank = rank;
     }
 
-    /// Sets the submitter that offers name from now on.
+    /// Sets the submitter that is named in all subsequent job offers.
     pub fn set_requester(&mut self, requester: Option<tributary_wire::session::Requester>) {
         self.offer.requester = requester;
     }

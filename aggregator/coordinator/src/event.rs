@@ -50,7 +50,7 @@ pub struct Capacity {
     /// Threads that unmask and hash.
     pub threads: NonZeroUsize,
     /// The number of concurrent uploads, each of which is kept in scratch space until it is complete. If uploads stall,
-    /// up to three times as many are admitted.
+    /// further uploads are admitted, up to `3 * uploads` in total.
     pub uploads: NonZeroUsize,
     /// More than `uploads` nodes may upload concurrently as long as their vectors total at most this many bytes,
     /// because each batch of uploads costs a round trip.
@@ -127,8 +127,8 @@ pub enum Event {
         /// The node's report code, with its text.
         text: String,
     },
-    /// The driver ends the job, with this text. The end is recorded as [`EndReason::Other`] here; the driver keeps its
-    /// own reason.
+    /// The driver ends the job, and the string explains why. The coordinator records the end as [`EndReason::Other`];
+    /// the driver keeps its own reason.
     Cancelled(String),
     /// A timer tick, on which deadlines are checked.
     Tick,
@@ -174,7 +174,7 @@ pub enum Effect {
     Persist(Box<DurableUpdate>),
     /// Offer the job to a node.
     Offer(NodeIndex),
-    /// Send a protocol frame to a node. The bytes are shared where several nodes get the same.
+    /// Send a protocol frame to a node. Recipients of the same frame share one buffer.
     Secagg(NodeIndex, Bytes),
     /// Send the newest certified state and its certificate to a node that missed rounds.
     State {

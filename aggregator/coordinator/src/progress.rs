@@ -44,7 +44,7 @@ pub struct Progress {
     pub waiting_for: Vec<String>,
     /// Agencies whose nodes are not connected.
     pub missing: Vec<String>,
-    /// Agencies that have the offer and have not answered.
+    /// Agencies that were sent the job offer and have not answered.
     #[serde(default)]
     pub asked: Vec<String>,
     /// Agencies that are connected and take no part at the moment, each with the reason.

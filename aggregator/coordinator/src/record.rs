@@ -5,7 +5,8 @@ use tributary_job::{AttemptKind, Summands};
 
 /// Kind of the first entry: the manifest in full.
 pub const KIND_MANIFEST: &str = "manifest";
-/// Kind of the second entry of a simulation without masking or signatures, whose sums are not certified.
+/// Kind of the entry that marks a simulation without masking or signatures, whose sums are not certified. It is the
+/// second entry of the job log.
 pub const KIND_UNMASKED: &str = "unmasked";
 /// Kind of the entry that records a completed key agreement (key epoch).
 pub const KIND_EPOCH: &str = "epoch";
@@ -13,7 +14,7 @@ pub const KIND_EPOCH: &str = "epoch";
 pub const KIND_ROUND: &str = "round";
 /// Kind of an aborted attempt.
 pub const KIND_ABORT: &str = "attempt-aborted";
-/// Kind of an agency's own report or of a fault it is blamed for.
+/// Kind of the entry that records a report by an agency or a fault attributed to an agency.
 pub const KIND_AGENCY: &str = "agency";
 /// Kind of the last entry.
 pub const KIND_END: &str = "end";
@@ -102,7 +103,7 @@ pub struct AgencyEntry {
     /// The agency.
     pub agency: String,
     /// The kind of incident: `report` (the agency abandoned an attempt and sent a `ReportCode`), `fault`, `evicted`,
-    /// `refused`, or `left` (its session ended while keys were agreed on).
+    /// `refused`, or `left` (its session ended during a key agreement).
     pub what: String,
     /// Details.
     pub text: String,

@@ -22,7 +22,7 @@ fn connected_federation(rounds: u32, extra_settings: &str) -> Federation {
     f
 }
 
-/// Runs until, in this round, the first agency's node holds back a message that the predicate `message` selects.
+/// Runs until the first agency's node withholds a message of round `round` that matches the predicate `message`.
 fn stall(f: &mut Federation, round: u32, message: fn(&NodeMessage) -> bool) {
     while f.coordinator.state().completed < round {
         if f.run(1) == 0 {

@@ -76,8 +76,8 @@ fn query_is_retried_after_a_broken_upload() {
     assert_done(&mut f);
 }
 
-/// 25 consecutive upload messages, each just within the training timeout, exceed the hard deadline for a single batch
-/// of uploads.
+/// Each of 25 upload messages arrives just within the training timeout. Together they take longer than the hard
+/// deadline would allow if there were only one batch of uploads.
 #[test]
 fn hard_deadline_grows_with_the_number_of_upload_batches() {
     let mut f = Federation::with_hidden(WIDE);

@@ -37,7 +37,8 @@ impl Charges {
         self.0.iter().map(|(kind, attempts)| (*kind, *attempts))
     }
 
-    /// Adds a round's attempts. Those after the last planned round count as the job's main operation.
+    /// Adds a round's attempts. If `round` is beyond the last planned round, they are counted under the job's main
+    /// operation.
     fn add(&mut self, round: u32, attempts: u32, plan: &Plan) {
         let operation = plan.operation(round).unwrap_or_else(|| plan.main());
         self.add_for_kind(operation.operation, attempts);

@@ -20,7 +20,7 @@ pub const SUMS: &str = "sums";
 /// Name of the folder with the predecessor's files, if the job continues another.
 pub const START: &str = "start";
 
-/// Name of the folder of the agencies' complete models, which exists only if a simulation wrote them.
+/// Name of the folder with each agency's model, including its personalised tensors. Only simulations write this folder.
 pub const MODELS: &str = "models";
 
 /// The predecessor's files in a job's evidence.
@@ -75,7 +75,7 @@ impl RunDir {
         self.0.join(SUMS).join(format!("{round:04}.bin"))
     }
 
-    /// Returns the path of an agency's complete model, which may not exist.
+    /// Returns the path of an agency's personalised model. The file may not exist.
     pub fn model(&self, agency: &str) -> PathBuf {
         self.0.join(MODELS).join(format!("{agency}.safetensors"))
     }

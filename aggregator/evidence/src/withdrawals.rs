@@ -53,7 +53,8 @@ mod tests {
             withdrawals(&RunDir::new(folder.path()), &job)
         };
         assert_eq!(read("north", "toy", 0).unwrap().len(), 1);
-        // Another agency's key, another dataset, and an agency outside the job.
+        // A withdrawal is rejected if it is signed with another agency's key, names another dataset, or names an agency
+        // outside the job.
         for (agency, dataset, signer) in
             [("north", "toy", 1), ("north", "t", 0), ("mars", "toy", 0)]
         {

@@ -22,7 +22,8 @@ pub struct MissingAgencies {
 }
 
 impl MissingAgencies {
-    /// Returns the agencies that a waiting job lacks, if any.
+    /// Returns the agencies that a job is waiting for because they are disconnected, do not offer the dataset or run
+    /// outdated software.
     pub fn from_status(status: &JobStatus) -> Option<Self> {
         let (agencies, why) = match status.wait_reason.as_ref()? {
             WaitReason::AgenciesMissing { agencies } => {

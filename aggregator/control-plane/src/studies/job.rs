@@ -150,7 +150,7 @@ async fn uncovered_column_notes(
     status: &StudyStatus,
 ) -> Result<Vec<String>, OperationError> {
     let (short_hash, study) = (status.short_hash(), &status.study);
-    // Each agency's policy, not the study, governs the person column.
+    // The study need not list the column that identifies persons, because each agency's policy governs its use.
     let person_column = spec.person_column().map(String::as_str);
     let uncovered = study.uncovered_columns(spec, person_column);
     if !uncovered.is_empty() {

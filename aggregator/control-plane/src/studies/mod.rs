@@ -177,7 +177,7 @@ fn is_operator(submitter: &str) -> bool {
         || matches!(submitter.parse::<Member>(), Ok(Member::Person(Role::Operator, _)))
 }
 
-/// Checks that an identical stored study belongs to the same requester and is still open.
+/// If an identical study is already stored, checks that it belongs to the same requester and is still open.
 async fn check_resubmission(
     store: &Store,
     resubmitted: &StoredStudy,

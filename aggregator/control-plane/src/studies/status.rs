@@ -44,7 +44,7 @@ pub struct AgencyDecision {
     pub standing: ApprovalState,
     /// The expiry of the agency's approval, in Unix seconds.
     pub until: Option<i64>,
-    /// The time of the answer, in Unix seconds; absent without an answer.
+    /// The time at which the agency replied to the study, in Unix seconds; `None` if it has not replied.
     pub since: Option<i64>,
     /// The message for the requester that the data steward attached to a refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -134,7 +134,8 @@ impl AgencyDecision {
     }
 }
 
-/// Formats an approval's expiry: its last day if it ends at midnight, and otherwise the minute.
+/// Formats an approval's expiry as its last valid day if it expires at midnight UTC, and otherwise as
+/// `YYYY-MM-DD hh:mm UTC`.
 fn format_expiry(at: i64) -> String {
     if at % 86_400 == 0 {
         return format_utc_date(at - 1);

@@ -205,7 +205,7 @@ async fn approval_state_follows_each_agencys_latest_answer() {
         assert!(text.contains(&line), "{line}{text}");
     }
 
-    // The status survives a JSON round trip, and a different study is not accepted in its place.
+    // The status survives a JSON round trip, but is rejected if the study in the JSON no longer matches its hash.
     let json = serde_json::to_string(&status).unwrap();
     assert_eq!(StudyStatus::from_remote_json(&json).unwrap(), status);
     let other = StudyStatus::from_remote_json(&json.replace("Delays by hour", "Delays by name"));

@@ -70,8 +70,8 @@ impl UploadTurns {
 }
 
 impl Attempt {
-    /// Restarts the training timeout after upload progress, up to a hard limit that grows with the number of upload
-    /// batches.
+    /// Restarts the training timeout after upload progress. The deadline is at most
+    /// `MAX_TIMEOUT_FACTOR * batches * timeouts.train` after the start of the phase.
     pub(super) fn extend_upload_deadline(&mut self, now: Now, timeouts: Timeouts) {
         let batches = self.cohort.len().div_ceil(self.turns.uploads.max(1)) as u64;
         let max_millis = timeouts.train.saturating_mul(MAX_TIMEOUT_FACTOR).saturating_mul(batches);
@@ -133,8 +133,9 @@ impl Coordinator {
         }
     }
 
-    /// Handles an awaited node's report that it is still computing. The training timeout restarts, up to a total of
-    /// [`MAX_TIMEOUT_FACTOR`] timeouts, so that a node cannot delay a round for longer than a slow upload could.
+    /// Handles an awaited node's report that it is still computing. The training timeout restarts, but the whole phase
+    /// lasts at most [`MAX_TIMEOUT_FACTOR`] times that timeout, so that a node cannot delay a round for longer than a
+    /// slow upload could.
     pub(super) fn on_still_computing(&mut self, now: Now, node: NodeIndex) {
         let train = self.timeouts.train;
         let Stage::Running(attempt) = &mut self.stage else { return };

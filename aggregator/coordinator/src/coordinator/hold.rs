@@ -58,7 +58,7 @@ impl Coordinator {
         !matches!(self.stage, Stage::Keying { .. } | Stage::Running(_))
     }
 
-    /// Whether the job is before its key agreement, waiting for acceptances or for its turn.
+    /// Whether the job is in the offer stage, which precedes key agreement: it waits for acceptances or for its turn.
     pub fn is_offered(&self) -> bool {
         matches!(self.stage, Stage::Offering { .. })
     }

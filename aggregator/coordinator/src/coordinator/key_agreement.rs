@@ -93,9 +93,9 @@ impl Coordinator {
         self.log_incident(now, node, "left", ("left during key agreement", None), effects);
     }
 
-    /// Handles a node that preempts this job for an older one just as the key agreement starts. This is not a fault,
-    /// and the job returns to the offer stage. After [`MAX_EPOCH_RESTARTS`] restarts, the node counts as having left,
-    /// so that it cannot use up the job's epochs.
+    /// Handles a node that preempts this job in favour of a job with higher priority just as the key agreement starts.
+    /// This is not a fault, and the job returns to the offer stage. After [`MAX_EPOCH_RESTARTS`] restarts, the node
+    /// counts as having left, so that it cannot use up the job's epochs.
     pub(super) fn on_busy_in_keying(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if matches!(self.stage, Stage::Keying { .. }) && self.epoch <= MAX_EPOCH_RESTARTS {
             self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };

@@ -381,7 +381,7 @@ impl Coordinator {
             serde_json::to_value(&entry).unwrap_or_default(),
         );
         // Back off, because the outage that broke this attempt may break the next. The pause starts at a tenth of the
-        // step timeout and doubles with each attempt, at most four times.
+        // step timeout and doubles with each attempt, up to 16 times its initial length.
         let pause = (self.timeouts.step / 10) << attempt.attempt.min(4);
         let (deadline, not_before) = (now.millis + self.timeouts.rejoin, now.millis + pause);
         self.stage = Stage::Waiting { deadline, not_before };

@@ -29,7 +29,8 @@ use crate::request::visitor::Visitor;
 
 const TITLE: &str = "Connect the command-line client";
 
-/// Maximum age of the sign-in, in seconds, when the page is opened and when its forms are posted.
+/// Maximum age of the sign-in, in seconds, when the page is opened. `MAX_AGE_TO_POST_SECONDS` applies when its forms
+/// are posted.
 const MAX_AGE_TO_OPEN_SECONDS: u64 = 300;
 const MAX_AGE_TO_POST_SECONDS: u64 = 900;
 
@@ -173,7 +174,8 @@ fn require_recent_sign_in(visitor: &Visitor, seconds: u64) -> Result<(&Member, &
     if recent_session.is_some() {
         return visitor.require_member();
     }
-    // Keep the current role, in case the user chose a less privileged one.
+    // Sign in again with the session's role, because the user may have chosen a role other than their most privileged
+    // one.
     let current_role = visitor.session.as_ref().filter(|session| session.user.is_single_sign_on);
     let current_role = current_role.and_then(|session| role(&session.user.member));
     let main = html! {

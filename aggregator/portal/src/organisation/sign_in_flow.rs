@@ -84,8 +84,8 @@ pub async fn callback(
     let settings = organisation.sign_in.settings();
     let service = Actor::new(visitor.portal.identity.clone(), SERVICE);
     let user = people::sign_in_user(&visitor.portal.store, settings, &claims, role, &service).await;
-    // Even a refused sign-in can reveal that a user has lost groups, so end the jobs and studies that depended on those
-    // groups.
+    // Even a refused sign-in can reveal that a user has been removed from groups, so end the jobs and studies that
+    // depended on those groups.
     membership::end_lost_work(&visitor.portal.store, Some(settings), &service).await;
     let user = match user {
         Ok(user) => user,
@@ -106,8 +106,9 @@ fn parse_cookie(cookie: &Secret) -> (Option<Role>, String) {
     (role, safe_return_path(parts.next().unwrap_or_default()).to_owned())
 }
 
-/// Renders a page that refreshes to `next`, unless it has a warning to show. After an HTTP redirect, the browser would
-/// treat the next request as cross-site and omit the session cookie.
+/// Renders a page that forwards to `next` with a `Refresh` header, or only links to `next` if there is a warning to
+/// show. An HTTP redirect would not work: the browser would treat the next request as cross-site and omit the session
+/// cookie.
 fn welcome(user: &SignedInUser, next: &str) -> Response {
     let main = html! {
         p { "You are signed in as " (user.member.to_string()) "." }

@@ -242,7 +242,8 @@ pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
     all.into_iter().map(|(_, item)| item).collect()
 }
 
-/// Returns the latest date and the agencies among the `(date, agency)` pairs from `earliest` on.
+/// Selects the `(date, agency)` pairs dated `earliest` or later, and returns their latest date and a formatted list of
+/// their agencies.
 fn summarise_since<'a>(
     all: impl Iterator<Item = (String, &'a str)>,
     earliest: &str,

@@ -141,7 +141,7 @@ fn axis_positions(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, AxisP
     let position = |(cell, label): (usize, Label)| {
         let at = match (key, &label) {
             (_, Label::Number(number)) => *number,
-            // A day, or another unit of time.
+            // A numeric key with a non-numeric label stands for a day or another unit of time.
             (Key::Numbers { values, .. }, _) => *values.get(cell)?,
             (_, Label::Text(text)) => match text.parse::<i32>() {
                 Ok(number) => {
