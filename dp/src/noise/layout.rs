@@ -9,7 +9,8 @@ const SINGLE_TABLE_MAX: f64 = 1024.0;
 /// this value, combining the draws adds less than 2^-128 to the total variation distance (derived in `mod.rs`).
 const SMOOTHING: f64 = 2.13;
 
-/// How far a table reaches, in units of its sigma: `exp(-13.4^2 / 2) < 2^-129`.
+/// The extent of a table on each side of zero, as a multiple of the table's sigma. It is chosen so that
+/// `exp(-13.4^2 / 2) < 2^-129`.
 const RADIUS_IN_SIGMAS: f64 = 13.4;
 
 /// The structure of a sampler: one table draw `x1` if the stride is 0, and otherwise `x1 + stride * x2` from two draws.

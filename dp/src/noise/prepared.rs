@@ -11,8 +11,8 @@ use zeroize::Zeroizing;
 use super::sum::TableSum;
 use crate::error::DpError;
 
-/// A vector of noise that can be added once: adding consumes it, and it is overwritten then or when it is dropped. It
-/// cannot be cloned, read or printed. It takes four bytes per coordinate.
+/// A vector of noise that can be added once: adding consumes it, and its memory is zeroed when it is consumed or
+/// dropped. It cannot be cloned, read or printed. It takes four bytes per coordinate.
 ///
 /// Values are kept modulo 2^32. Lanes have at most 32 bits, so this reduction does not change the vector that is sent
 /// to secure aggregation.

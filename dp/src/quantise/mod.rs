@@ -16,9 +16,9 @@
 //! U's upper 16 bits are drawn for every coordinate; its lower 36 bits are drawn once for a tile of [`TILE`]
 //! coordinates. So every U is uniform and the rounding unbiased to 2^-52, at two random bytes a coordinate. Two
 //! coordinates of a tile are dependent only through the shared bits, which move a probability by less than 2^-16: the
-//! covariance of their roundings is at most 2^-34. Privacy asks nothing of U except that it does not depend on the
-//! data: the result always differs from x by less than 1, and with the same U the results for x and y differ by less
-//! than |x - y| + 1, whatever U is and even if an adversary knew U.
+//! covariance of their roundings is at most 2^-34. Privacy requires only that U does not depend on the data: the result
+//! always differs from x by less than 1, and with the same U the results for x and y differ by less than |x - y| + 1,
+//! whatever U is and even if an adversary knew U.
 
 use aes::Aes256;
 use ctr::Ctr128BE;
@@ -27,8 +27,8 @@ use pulp::Arch;
 use rand_core::{CryptoRng, RngCore};
 use zeroize::Zeroizing;
 
-/// `scale * S` per coordinate, clamped to plus or minus `clamp` and rounded stochastically to an
-/// integer; shape `[d]` in, f64 or f32, `[d]` out, every result in `[-clamp, clamp]`.
+/// `scale * S` per coordinate, clamped to plus or minus `clamp` and rounded stochastically to an integer. The input S
+/// is `d` values of type f64 or f32, and the output is `d` integers in `[-clamp, clamp]`.
 ///
 /// Unbiased (to 2^-52) inside the clamp. Two inputs that differ by x in a coordinate, rounded with
 /// the same randomness, differ by less than `|scale * x| + 1` there, whatever the randomness is (up
@@ -78,10 +78,10 @@ pub fn quantise_into_narrow_lanes<T, R>(
     quantise_tiles(sum, scale, clamp, rng, lanes, |v| v as u16);
 }
 
-/// Coordinates that share the lower bits of U, and whose random bytes are drawn at once.
+/// Number of coordinates in a tile. They share the lower bits of U, and their random bytes are drawn at once.
 const TILE: usize = 2048;
 
-/// Bits of U that a tile shares; the 16 bits above are each coordinate's own.
+/// Number of low bits of U that all coordinates of a tile share. The upper 16 bits are drawn per coordinate.
 const SHARED_BITS: u32 = 36;
 
 /// Beyond 2^51 the addition of [`ROUNDING_OFFSET`] would no longer round to the nearest integer.

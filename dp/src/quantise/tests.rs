@@ -123,7 +123,7 @@ fn roundings_of_a_tile_are_not_correlated() {
         .collect();
     let centre = TILE as f64 / 2.0;
     let variance = sums.iter().map(|s| (s - centre).powi(2)).sum::<f64>() / f64::from(runs);
-    // Relative deviation of the estimate: sqrt(2 / runs) = 3 %.
+    // The estimated variance has a relative standard deviation of sqrt(2 / runs) = 3 %.
     assert!((variance / (TILE as f64 / 4.0) - 1.0).abs() < 0.16, "{variance}");
 }
 

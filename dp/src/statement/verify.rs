@@ -9,7 +9,8 @@ use crate::accountant::Epsilon;
 use crate::budget::{Accountant, Guarantee, JobPrivacy, ReleaseSeries};
 use crate::error::DpError;
 
-/// Relative difference allowed between processors, whose logarithms differ in the last place.
+/// Relative difference allowed between a stated and a recomputed number, because logarithms computed on different
+/// processors can differ in the last place.
 const TOLERANCE: f64 = 1e-9;
 
 impl PrivacyStatement {

@@ -20,8 +20,9 @@ pub struct CardSpec {
     /// Uses that are out of scope, and known weaknesses, as one line of at most 2000 characters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<String>,
-    /// Whether the model card and the other files of a signed release name the agencies and their declared records.
-    /// Otherwise they give only the number of agencies and the total of declared records.
+    /// Whether the model card and the other files of a signed release list each agency's name and declared (public)
+    /// record count. If false, these files give only the number of agencies and the sum of their declared record
+    /// counts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub name_agencies: bool,
 }

@@ -33,8 +33,8 @@ const ROOM_ROUNDING: f64 = 1.0 / 1024.0;
 /// towards privacy: see [`Release::continuous`].
 const DISCRETISATION_VARIANCE: f64 = 4.0;
 
-/// A release and everything that follows from its [`ReleaseParameters`]. Only `+ - * /` and square
-/// roots are used, so that every party derives the same bits.
+/// A release and everything that follows from its [`ReleaseParameters`]. Only `+ - * /` and square roots are used, so
+/// that every party derives bit-identical values.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "Stated")]
 #[non_exhaustive]
@@ -78,15 +78,15 @@ impl Release {
     /// A coarser scale, where [`room`](ReleaseParameters::room) asks for it, adds noise in real units, because each
     /// rounding error is larger: `D / s = C (1 + eta) + sqrt(d) / s`. The privacy cost is unchanged.
     ///
-    /// The clamp is the smaller of what a batch can reach at most (`s C (1 + eta) max_units_per_node`) and of the
-    /// largest L with `n L + kappa sigma_local sqrt(n) < 2^31`, `kappa = sqrt(2 ln(2d / 1e-6))`. In the first case
-    /// nothing is ever clamped; in the second, a value is clamped only if the contributions of `L / (s C)` privacy
-    /// units point along one coordinate. A clamp below both would trade accuracy for bandwidth, by an amount that
-    /// depends on the data; so lanes are narrow exactly where `max_units_per_node` is a node's true maximum, and 32
-    /// bits wide where it is a generous cap. In compact encoding the most that a batch can reach is taken to be
-    /// `kappa s C (1 + eta) m / sqrt(block)`, where `block` is the rotation's block size and m bounds the size of a
-    /// Poisson sample. This bounds a coordinate of the rotated sum except with probability 1e-6. If each coordinate
-    /// belongs to a single node, L replaces `n L`.
+    /// The clamp is the smaller of two bounds: the largest coordinate that a batch can reach
+    /// (`s C (1 + eta) max_units_per_node`) and the largest L with `n L + kappa sigma_local sqrt(n) < 2^31`,
+    /// `kappa = sqrt(2 ln(2d / 1e-6))`. In the first case nothing is ever clamped; in the second, a value is clamped
+    /// only if the contributions of `L / (s C)` privacy units point along one coordinate. A clamp below both would
+    /// trade accuracy for bandwidth, by an amount that depends on the data; so lanes are narrow exactly where
+    /// `max_units_per_node` is a node's true maximum, and 32 bits wide where it is a generous cap. In compact encoding
+    /// the most that a batch can reach is taken to be `kappa s C (1 + eta) m / sqrt(block)`, where `block` is the
+    /// rotation's block size and m bounds the size of a Poisson sample. This bounds a coordinate of the rotated sum
+    /// except with probability 1e-6. If each coordinate belongs to a single node, L replaces `n L`.
     ///
     /// Privacy depends on neither clamp nor lane width, and the accountant reads neither. The clamp is 1-Lipschitz and
     /// comes before the noise, so the sensitivity holds with any clamp; the reduction modulo 2^b comes after the noise

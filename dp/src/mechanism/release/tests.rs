@@ -76,7 +76,8 @@ fn clamp_is_limited_by_batch_size_or_lane_capacity() {
 
 #[test]
 fn at_least_one_colluder_and_a_plain_sum_are_assumed() {
-    // Despite these zeros, `derive` assumes one colluder and the rounding error of an ordinary f64 sum.
+    // Although `colluders` and `float_error` are 0, `derive` assumes one colluder and the rounding error of an ordinary
+    // f64 sum.
     let none = ReleaseParameters { colluders: 0, float_error: 0.0, ..parameters() };
     let release = Release::derive(&none).unwrap();
     assert_eq!(release.honest_survivors, 16);
@@ -247,7 +248,7 @@ fn compact_encoding_trades_bytes_for_noise() {
         let compact = resolution.map(|resolution| Compact { resolution });
         Release::derive(&ReleaseParameters { compact, ..wide.clone() }).unwrap()
     };
-    // The sensitivity relative to that without rounding.
+    // The ratio of a release's sensitivity to the sensitivity that it would have without rounding.
     let sensitivity_ratio =
         |r: &Release| r.sensitivity / (r.scale * r.parameters.clip_norm * 1.00025);
     let plain = derive(None);

@@ -36,9 +36,9 @@ pub struct Summary {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Characteristic {
-    /// Five cells. A value, clamped and mapped to `x` in [-1, 1], adds `x` to the first and `2x² - 1` to the second.
-    /// The sum of `x²` derived from that cell has half the noise that a cell of `x²` would have, at the same
-    /// sensitivity. A missing value adds `√2` to the third.
+    /// A numeric column, which has five cells. A value, clamped and mapped to `x` in [-1, 1], adds `x` to the first and
+    /// `2x² - 1` to the second. The sum of `x²` derived from that cell has half the noise that a cell of `x²` would
+    /// have, at the same sensitivity. A missing value adds `√2` to the third.
     ///
     /// A value also adds `3x(1 - x²)` and `(1 - x²)(1 - 4x²)` to the last two, which give skewness and kurtosis. They
     /// need no extra noise: with `t = x²`, the squared L2 norm of a value's contribution to all five cells is
@@ -51,8 +51,8 @@ pub enum Characteristic {
         /// The upper bound.
         max: f64,
     },
-    /// One cell for each level, one for values that are not listed, and one for missing values. A record adds 1 to
-    /// exactly one cell.
+    /// A categorical column, which has one cell for each level, one for values that are not listed, and one for missing
+    /// values. A record adds 1 to exactly one cell.
     Category(Factor),
 }
 

@@ -7,7 +7,7 @@ use super::factor::{Factor, GroupReader, describe_groups};
 use super::{distinct_names, find_number, find_variable, read_cell};
 use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape};
 
-/// Maximum number of intervals with noise. Each interval increases the total noise.
+/// Maximum number of intervals in an analysis with noise. Each interval increases the total noise.
 pub const MAX_NOISY_INTERVALS: usize = 200;
 
 /// Maximum number of intervals without noise.
@@ -32,7 +32,7 @@ pub struct Survival {
     /// The value of the `event` column that marks an event: a number, or a category's index. Other values mean
     /// censoring.
     pub event_value: f64,
-    /// The columns whose combinations each get a curve.
+    /// The grouping columns. Each combination of their values gets its own curve.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Factor>,
     /// The intervals. A record whose time is beyond the last interval is censored at the end of that interval.
@@ -42,7 +42,7 @@ pub struct Survival {
     pub weight: Option<String>,
 }
 
-/// Intervals of time that start at 0. Each includes its end.
+/// Consecutive time intervals, the first of which starts at 0. Each includes its end time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Intervals {
@@ -58,7 +58,8 @@ pub enum Intervals {
 }
 
 impl Survival {
-    /// Returns the ends of the intervals. Without noise, the first interval is the single time 0.
+    /// Returns the ends of the intervals. In an analysis without noise, an extra first interval contains only the
+    /// time 0.
     ///
     /// # Errors
     /// If there are no intervals or too many, or their ends are not positive and ascending.

@@ -33,10 +33,11 @@ use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape, V
 /// Maximum number of columns of one measurement. The noise in each count grows in proportion to the number of columns.
 pub const MAX_COLUMNS: usize = 40;
 
-/// Maximum number of distinct numbers that a column may list, as on a dataset card.
+/// Maximum number of distinct numbers that a column may list. It equals a dataset card's limit on the values of a
+/// column.
 const MAX_LISTED_NUMBERS: usize = 1000;
 
-/// Maximum number of values of a categorical column, as on a dataset card.
+/// Maximum number of values of a categorical column. Dataset cards have the same limit.
 const MAX_CATEGORY_VALUES: usize = 1000;
 
 /// The settings for measuring marginals. The settings for generating synthetic rows are separate, so changing those
@@ -46,7 +47,7 @@ const MAX_CATEGORY_VALUES: usize = 1000;
 pub struct Marginals {
     /// The columns to count.
     pub columns: Vec<MarginalColumn>,
-    /// The column that models will predict. With it, some triples of columns are counted too.
+    /// The column that models will predict. If it is set, some triples of columns are counted too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
 }
@@ -60,7 +61,7 @@ pub struct MarginalColumn {
     /// Whether the values are known to be integers. Otherwise the first round counts their decimal places.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_whole: bool,
-    /// Its distinct numbers in ascending order, if they are known.
+    /// The distinct values of a numeric column, in ascending order, if they are known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<f64>,
 }

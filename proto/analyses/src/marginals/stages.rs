@@ -13,7 +13,7 @@ use crate::{Context, PublishedSum, Shape, VariableKind};
 /// The number of rounds that count single columns.
 const SINGLE_ROUNDS: usize = 2;
 
-/// The number of later rounds, which count pairs and triples.
+/// The number of joint rounds, which follow the first two rounds and count pairs and triples.
 const JOINT_ROUNDS: usize = 8;
 
 /// The number of joint rounds that count triples if there is a target column.

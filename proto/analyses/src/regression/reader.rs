@@ -6,7 +6,7 @@ use crate::{AnalysisError, Context, VariableKind};
 /// Maximum number of transformations of one column.
 const MAX_OPERATIONS: usize = 8;
 
-/// Larger bounds would overflow in the squares of products of inputs.
+/// Maximum absolute value of an input's bounds. Larger bounds would overflow in the squares of products of inputs.
 const MAX_MAGNITUDE: f64 = 1e30;
 
 /// If a transformation is undefined at a bound, as `log` is at 0, it is evaluated this fraction of the range's width

@@ -305,7 +305,8 @@ fn outliers_that_the_histogram_misses_are_kept_if_the_bounds_are_wide() {
     let bias = |bound: f64| {
         let (mut context, mut sums) = (context(false, None), Vec::new());
         context.variables[0].kind = VariableKind::Number { min: -bound, max: bound };
-        // The sums declare noise but have none, so only clipping moves the estimate.
+        // The sums state a positive `noise`, but no noise is added to their values, so only clipping moves the
+        // estimate.
         for _ in 0..model.shape(&context).unwrap().rounds {
             let values = sum_round(&model, &context, &sums, &table(&rows, 1));
             sums.push(PublishedSum { values, noise: 20.0 });
@@ -359,7 +360,8 @@ fn intervals_cover_the_effect_on_a_long_tailed_outcome() {
         bias += z_score / 60.0;
         long_tail_count += u32::from(fit.has_long_tail);
     }
-    // A coverage of 94 % gives 56.4 of 60, with a standard deviation of 1.8.
+    // At a coverage of 94 %, on average 56.4 of 60 confidence intervals contain the true value, with a standard
+    // deviation of 1.8.
     assert!(
         covered >= 53 && bias.abs() < 0.5,
         "{covered} of 60 intervals cover the true effect, with a bias of {bias} standard errors"

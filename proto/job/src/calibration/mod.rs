@@ -214,8 +214,8 @@ impl Plan {
     }
 }
 
-/// Returns the default of `training.calibration_rounds`: an eighth of the rounds, from 3 to `MAX_DEFAULT_ROUNDS`. It is
-/// 0 for a job with fewer than 12 rounds or without support for recalibration.
+/// Returns the default of `training.calibration_rounds`: an eighth of the training rounds, rounded down, but at least 3
+/// and at most `MAX_DEFAULT_ROUNDS`. It is 0 for a job with fewer than 12 rounds or without support for recalibration.
 pub(crate) fn default_rounds(spec: &JobSpec) -> u32 {
     // Fairness attribution linearises training around its final state, which recalibration would change.
     let has_attribution = spec.fairness.as_ref().is_some_and(|fairness| fairness.attribution);

@@ -25,7 +25,7 @@ pub(super) const MAX_DESCRIPTION_CHARS: usize = 2000;
 /// Maximum number of keywords, and maximum characters in each.
 const MAX_KEYWORDS: (usize, usize) = (50, 64);
 
-/// An agency's public description of one dataset. Every text is one line of printable characters.
+/// An agency's public description of one dataset. Every string value must be a single line of printable characters.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DatasetCard {
@@ -36,8 +36,8 @@ pub struct DatasetCard {
     /// Up to 50 search keywords.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keywords: Vec<String>,
-    /// First and last date that the records cover, as `YYYY-MM-DD`. Give only the first if records are still being
-    /// added.
+    /// The first and last date that the records cover, as in `["2013-01-01", "2013-12-31"]`. List only the first date
+    /// if records are still being added.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub period: Vec<String>,
     /// Where the records come from, and how they were collected.
@@ -49,14 +49,15 @@ pub struct DatasetCard {
     /// Known gaps in the records, and uses for which they are unsuitable.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub limits: String,
-    /// The agency's handling marking, such as `CUI//SP-PRVCY`.
+    /// The label that states the agency's handling restrictions for the dataset, such as `CUI//SP-PRVCY`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub marking: String,
     /// The contact for questions about the dataset.
     pub contact: Contact,
     /// The terms of use.
     pub terms: Terms,
-    /// Column descriptions, keyed by the names that jobs use. The dataset may have further columns that are not listed.
+    /// Column descriptions, keyed by the column names that jobs use. The dataset may have further columns that are not
+    /// listed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub columns: BTreeMap<String, ColumnCard>,
     /// Registration details that the node fills in; not allowed in the card file.

@@ -26,7 +26,8 @@ const MAX_UNIT_CHARS: usize = 32;
 /// Maximum number of values that [`ColumnCard::describe_range`] lists.
 const MAX_SHOWN_VALUES: usize = 5;
 
-/// One column: a number, a date, a category or hidden. With none of these, the column has only a description.
+/// The description of one column. Set at most one of `number`, `date`, `category` and `hidden`. If none is set, the
+/// column has only a description.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ColumnCard {
@@ -42,12 +43,13 @@ pub struct ColumnCard {
     /// For a categorical column: `{ values = ["EWR", "JFK", "LGA"] }`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub category: Option<CategoryCard>,
-    /// Whether the column is closed to use from outside the agency.
+    /// Whether use of the column is restricted. Its name is still published, but no query may read it. A training job
+    /// may read it only if a data steward approves that job itself; approval of the job's study is not enough.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hidden: bool,
 }
 
-/// Public bounds of a column of numbers: from public knowledge, never from the records.
+/// Public bounds of a numeric column. Take them from public knowledge, never from the records.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NumberCard {
@@ -55,25 +57,26 @@ pub struct NumberCard {
     pub min: f64,
     /// Upper bound. Larger values are clamped to it.
     pub max: f64,
-    /// The unit of measurement, such as `min`, `kg` or `USD`.
+    /// The unit of measurement, such as `min` (minutes), `kg` or `USD`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub unit: String,
 }
 
-/// Public bounds of a date column: from public knowledge, never from the records.
+/// Public bounds of a date column. Take them from public knowledge, never from the records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DateCard {
-    /// The first day, `YYYY-MM-DD`.
+    /// The earliest date, as `YYYY-MM-DD`.
     pub min: String,
-    /// The last day.
+    /// The latest date, as `YYYY-MM-DD`.
     pub max: String,
     /// Whether values include a time of day that queries may use.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub time: bool,
 }
 
-/// Public values of a categorical column: from a code book, never from the records.
+/// Public values of a categorical column. Take them from a code book (the dataset's documentation of its codes), never
+/// from the records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CategoryCard {

@@ -89,7 +89,7 @@ pub(super) fn shape(design: &Design) -> Shape {
     }
 }
 
-/// Returns `None` once there is nothing left to measure.
+/// Returns the round that follows the `earlier` sums, or `None` if the fit has finished or failed.
 pub(super) fn round(design: &Design, earlier: &[PublishedSum]) -> Option<Box<dyn RoundProgram>> {
     match replay(design, earlier) {
         Stage::Scaling(scaling) => Some(scaling),
@@ -199,7 +199,7 @@ impl Iteration {
     fn program(&self, design: &Design) -> Box<dyn RoundProgram> {
         let kind = if self.has_converged { MatrixKind::Meat } else { MatrixKind::Information };
         // The traces of all privacy units' information matrices add up to about the number of rows times the number of
-        // parameters. One unit may reach 1,000 times that before it counts as an overflow.
+        // parameters. One unit's trace may reach 1,000 times that total before it counts as an overflow.
         let max_trace = 1000.0 * self.records() * self.point.parameters.len() as f64;
         if let Some(times) = &self.scaling.times {
             return Box::new(RiskRound::new(

@@ -27,7 +27,7 @@ pub(super) fn values_per_bin(size: usize) -> usize {
 pub(super) struct RiskSet {
     event_count: f64,
     event_weight: f64,
-    /// The total risk, and the part of it that belongs to the bin's events.
+    /// The total risk. `event_risk` is the part of it that belongs to the bin's events.
     risk: f64,
     event_risk: f64,
     /// The sums of risk times whitened terms; empty before the first Newton round.

@@ -24,8 +24,8 @@ use crate::{PublishedSum, RoundProgram, Shape};
 /// The number of initial rounds, which take full Newton steps and update the whitening matrix.
 const APPROACH_ROUNDS: usize = 3;
 
-/// The numbers of pooled rounds, whose results are averaged. Besides the score, they send either the Fisher information
-/// or the meat of the sandwich covariance (the scores' outer products).
+/// The numbers of pooled rounds, whose results are averaged. Besides the score, `INFORMATION_ROUNDS` of them send the
+/// Fisher information, and `MEAT_ROUNDS` send the meat of the sandwich covariance (the scores' outer products).
 const INFORMATION_ROUNDS: usize = 7;
 const MEAT_ROUNDS: usize = 2;
 

@@ -36,12 +36,13 @@ impl Tail {
     /// if only the first bin, which has no lower end, is significant.
     pub fn fit(bins: &[f64], noise: f64, scale: f64, end: f64) -> Option<Self> {
         let last = (1..NORM_BINS).rfind(|bin| {
-            // Noise alone occasionally lifts a single bin, so the bin before it must not look empty.
+            // Noise alone occasionally makes a single bin significant, so also require the preceding bin's count to
+            // exceed two noise standard deviations.
             bins[*bin] > VISIBLE_COUNT * noise && bins[bin - 1] > 2.0 * noise
         })?;
         let min_units = FITTED_UNITS + FITTED_UNITS_PER_NOISE * noise;
         // The fitted range is extended to smaller norms until it has enough units or reaches a peak, such as that of
-        // the units with a rare event, because a tail only falls.
+        // the units with a rare event, because counts in a tail decrease as the norm grows.
         let is_first = |bin: &usize| {
             bins[*bin..=last].iter().sum::<f64>() >= min_units
                 || bins[bin - 1] < bins[*bin] - VISIBLE_COUNT * noise

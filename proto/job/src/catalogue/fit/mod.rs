@@ -105,7 +105,8 @@ fn check_modifier(full_code: &str, study: &Study) -> CodeOutcome {
     }
 }
 
-/// Adds months to a `YYYY-MM-DD` date. The day may not exist in the resulting month, which is harmless for comparisons.
+/// Adds months to a `YYYY-MM-DD` date. The day of the month is kept even if it does not exist in the resulting month,
+/// which is harmless for comparisons.
 fn add_months(day: &str, months: u32) -> Option<String> {
     let year: u32 = day.get(..4)?.parse().ok()?;
     let month: u32 = day.get(5..7)?.parse().ok()?;
