@@ -158,8 +158,8 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         ServerOptions { shutdown_grace: Duration::from_secs(1), ..ServerOptions::default() };
     let routes = with_control(routes(membership.clone(), federation.clone()), membership, control);
     let listen = async |listener| {
-        // Stop listening when the cluster lease is lost. Otherwise sessions last as long as the hub, which exits after
-        // draining.
+        // Stop listening when the cluster lease is lost. Unless that happens, sessions last as long as the hub, which
+        // exits after draining.
         let lease_lost = async {
             match &cluster {
                 Some(cluster) => cluster.wait_for_lease_loss().await,

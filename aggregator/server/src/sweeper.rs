@@ -47,7 +47,7 @@ pub async fn start(store: Store, object_store_responded: bool, metrics: Arc<Metr
         return;
     }
     if object_store_responded {
-        // The first sweep tries again and logs the error.
+        // A failure is ignored here, because the first sweep retries the binding and logs any error.
         let _ = timeout(BIND_TIMEOUT, store.bind_objects()).await;
     }
     tokio::spawn(async move {

@@ -89,7 +89,7 @@ pub(crate) enum Aggregate {
     Correlation(ColumnRef, ColumnRef),
     /// `REGR_SLOPE(y, x)`.
     Slope(ColumnRef, ColumnRef),
-    /// `SUM(weight * column)`, as the column and the weight.
+    /// `SUM(weight * column)`. The first field is the column, and the second is the weight.
     WeightedSum(ColumnRef, ColumnRef),
     /// `WEIGHTED_AVG(column, weight)`.
     WeightedMean(ColumnRef, ColumnRef),

@@ -31,7 +31,7 @@ pub(crate) struct CompiledComparison {
 pub(crate) enum Remark {
     /// The comparison matches no row or every row, which is probably a mistake.
     LikelyMistake(String),
-    /// The comparison is narrower than the user may expect.
+    /// The comparison is valid, but may not select the rows that the user expects.
     Note(String),
 }
 

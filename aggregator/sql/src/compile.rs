@@ -117,7 +117,7 @@ impl ParsedQuery {
 }
 
 impl<'a> Builder<'a> {
-    /// Builds the query with the fewest row counts that its sums need.
+    /// Builds the query, omitting redundant row counts.
     fn finish(mut self, filter: Option<Filter>, answer: Selection) -> QuerySpec {
         // Whether a group exists depends on its unfiltered row count.
         if !self.groups.is_empty() && self.tables.iter().all(|tally| tally.filter.is_some()) {
@@ -465,7 +465,8 @@ impl<'a> Builder<'a> {
             }
             _ => return refuse(name.location, "a quantile needs numbers"),
         };
-        // A caller that allows more values than agencies accept gets exact quantiles up to its own limit.
+        // If `max_values` exceeds the agencies' limit `MAX_VALUES`, quantiles are exact for columns that list at most
+        // `max_values` values.
         let exact = self.options.max_values > MAX_VALUES;
         let is_within_limit = |values: &&Vec<f64>| {
             values.len() <= if exact { self.options.max_values } else { QUANTILE_BINS as usize }

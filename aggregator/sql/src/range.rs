@@ -16,7 +16,7 @@ use crate::schema::Kind;
 /// Maximum values listed in a note.
 const MAX_LISTED_VALUES: usize = 3;
 
-/// The plural noun for the type as which values are compared, such as "numbers", for messages.
+/// The type that a comparison uses, as a plural noun for messages, such as "numbers".
 type ComparedType = &'static str;
 
 /// Compiles a range comparison on a text column.

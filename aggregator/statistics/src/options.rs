@@ -15,8 +15,8 @@ const DEFAULT_EPSILON: f64 = 1.0;
 #[derive(Debug, Clone, clap::Args)]
 #[group(id = "analysis-options")]
 pub struct Options {
-    /// The privacy cost of the whole analysis at delta 1e-6, or `none` for exact results without privacy protection
-    /// [default: 1].
+    /// The epsilon that the whole analysis spends at each agency (at delta 1e-6), or `none` for exact results without
+    /// privacy protection [default: 1].
     #[arg(long, value_name = "E", allow_negative_numbers = true)]
     pub epsilon: Option<Epsilon>,
     /// Use only the rows that meet this SQL condition, such as "age >= 18 AND sex = 'female'".
@@ -26,7 +26,8 @@ pub struct Options {
     /// clustered by person.
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// Maximum number of rows per person, sampled at random [default: 1, or all with --epsilon none].
+    /// Use at most N rows of each person, chosen at random if the person has more [default: 1]. Not allowed with
+    /// --epsilon none, which uses all rows.
     #[arg(long, value_name = "N", requires = "person",
         value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_RECORDS_PER_PERSON)))]
     pub records_per_person: Option<u32>,

@@ -276,8 +276,8 @@ async fn no_grpc_call_reveals_a_project_to_a_non_member() {
 /// than the visitor's.
 #[test]
 fn pages_and_calls_never_bypass_the_view() {
-    // Store calls that bypass project isolation: parts of a job that a view returned, connected agencies, and sign-in
-    // data.
+    // Store calls that may bypass project isolation. They read sign-in data, the list of connected agencies, or details
+    // of a job that was obtained from a view.
     const EXEMPT_FROM_ISOLATION: &[&str] = &[
         "account_of",
         "certified_until",

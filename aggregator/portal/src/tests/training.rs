@@ -191,7 +191,7 @@ async fn a_refusal_that_arises_after_the_review_keeps_the_job_file() {
 async fn utf16_file_with_crlf_gives_the_same_job() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
-    // Near the size limit, and twice that as UTF-16.
+    // The text is near the size limit in UTF-8, and twice as large in UTF-16.
     let padding = "# comment\n".repeat(MAX_JOB_BYTES / 12);
     let text = format!("\u{feff}{}{padding}", TOY.replace("made-up", "m\u{e4}de-up"));
     let file: Vec<u8> =

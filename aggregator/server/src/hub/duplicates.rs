@@ -71,8 +71,8 @@ impl Hub {
 }
 
 impl DuplicateNodes {
-    /// Records a new session and returns the message for the previous one. Refuses the earlier of two running
-    /// processes. `live` is whether the agency already has a session.
+    /// Records a new session and returns the message for the session that it replaces. Refuses the new session if its
+    /// process started before the connected process. `live` is whether the agency already has a session.
     fn admit_process(
         &mut self,
         agency: &str,
@@ -94,8 +94,8 @@ impl DuplicateNodes {
         }))
     }
 
-    /// Formats the message about two copies: one at `address`, and the newest, which takes precedence for the reason
-    /// `why`.
+    /// Formats the message for the duplicate node at `address`. `why` explains why the node with the agency's newest
+    /// session takes precedence.
     fn duplicate_message(&self, agency: &str, address: &str, why: &str) -> String {
         let other = self.newest.get(agency).map_or("?", |(_, other)| other);
         // The remedy comes first, because the protocol truncates long messages.

@@ -6,7 +6,8 @@ use tributary_store::ConnectedAgency;
 
 use super::Hub;
 
-/// The stored session identifier of each agency; `None` while the store still has an earlier process's sessions.
+/// The stored session identifier of each agency; `None` while the store still lists the sessions from before this
+/// process started.
 #[derive(Debug, Default)]
 pub(super) struct StoredPresence(Option<HashMap<String, u64>>);
 

@@ -119,7 +119,7 @@ impl Hub {
         let blocker = if job.held {
             Some(Wait {
                 reason: WaitReason::Held,
-                // Older clients parse the prefix of this text, so the prefix is frozen.
+                // Older clients parse the prefix of this text, so the prefix must not change.
                 text: "held back: `aggregator job resume` returns the job to the queue".to_owned(),
             })
         } else {

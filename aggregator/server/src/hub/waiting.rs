@@ -24,7 +24,7 @@ pub(super) struct WaitingJob {
     pub(super) stored_reason: Option<Wait>,
     /// The current wait reason.
     pub(super) reason: Option<Wait>,
-    /// The manifest, while all agencies are ready and the job is not held back until someone runs
+    /// The manifest, if the job can start. It is `None` while an agency is not ready, and while the job waits for
     /// `aggregator job resume`.
     pub(super) ready_manifest: Option<Manifest>,
     /// Estimated memory in bytes, computed on demand.

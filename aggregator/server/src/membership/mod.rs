@@ -246,7 +246,7 @@ impl MembershipService {
         actor.log_event(&self.store, event).await.map_err(unavailable_status)
     }
 
-    /// Issues a certificate that expires at `expires_at`, or after the default lifetime.
+    /// Issues a certificate that expires at `expires_at` or, if that is `None`, after the default lifetime.
     fn issue_certificate(
         &self,
         ca: &CertificateAuthority,

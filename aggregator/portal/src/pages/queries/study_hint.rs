@@ -1,4 +1,4 @@
-//! Suggests a study for a query that names none. Such a query may have to wait for its own approval, even where data
+//! Suggests a study for a query that is not assigned to one. Such a query may need a separate approval, even where data
 //! stewards have already approved a study that covers it.
 
 use maud::{Markup, html};

@@ -124,8 +124,9 @@ async fn draft_and_review(
     })
 }
 
-/// Sets the defaults of a new form. It selects the study named in the URL, or else the training study with the most
-/// approvals. It ticks the learning curve and that study's columns, or all columns if no study restricts them.
+/// Sets the defaults of a new form. It selects the study named in the URL, or else the study with the most approvals
+/// among those that allow training. It ticks the checkbox for the learning curve, and the checkboxes of that study's
+/// columns, or of all columns if no study restricts them.
 fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[StudyStatus]) {
     let named = choices.value("study");
     let fits = |status: &&StudyStatus| {

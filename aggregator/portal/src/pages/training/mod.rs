@@ -1,4 +1,5 @@
-//! `/train`: trains a model from the browser. A form or a job file leads to a review, and the review submits the job.
+//! `/train`: trains a model from the browser. The user fills in a form or uploads a job file, and then submits the job
+//! from a review page.
 //!
 //! All forms that are posted here are multipart, because a job file can exceed the size limit of ordinary forms.
 

@@ -128,7 +128,7 @@ impl Hub {
                     stored_progress.unwrap_or_default();
                 let progress = Progress {
                     phase: JobPhase::Waiting,
-                    // Older clients recognise a stalled job by this prefix, so its wording is frozen.
+                    // Older clients recognise a stalled job by this prefix, so its wording must not change.
                     step: format!("stands still: {text}"),
                     pause: Some(reason),
                     round,

@@ -32,8 +32,8 @@ const MAX_QUEUED_FRAMES: usize = 16;
 /// Maximum number of answers stored per tick, because the hub routes no frames while it writes.
 const MAX_ANSWERS_PER_TICK: usize = 8;
 
-/// Maximum answer changes per agency and hour, beyond one per study. This keeps a faulty node from flooding the audit
-/// log and disk.
+/// Each agency may send at most `number of studies + MAX_CHANGES_PER_HOUR` new or changed answers per hour. This keeps
+/// a faulty node from flooding the audit log and disk.
 const MAX_CHANGES_PER_HOUR: usize = 1000;
 
 /// One hour in seconds.

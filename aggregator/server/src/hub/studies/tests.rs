@@ -124,7 +124,7 @@ async fn study_is_offered_to_its_agencies_once_per_session() {
     let mut resent_titles = titles(&hub, &mut received);
     resent_titles.sort();
     assert_eq!(resent_titles, ["all", "nih"]);
-    // A node that does not support studies would abort the session.
+    // A node that does not support studies is offered none, because an offer would make it abort the session.
     let mut received = open_session(&mut hub, 3, Version::WITH_STUDY.number() - 1).await;
     assert!(titles(&hub, &mut received).is_empty());
 }

@@ -14,17 +14,21 @@ const MAX_DEFAULT_SUMS: usize = 250_000;
 /// The options that choose the intervals.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct GridArgs {
-    /// The width of each time interval. [default: 1, 2 or 5 times a power of ten, giving up to 40 intervals; without
-    /// noise, a very small width]
+    /// The width of each time interval, in the unit of the time column. [default: 1, 2 or 5 times a power of ten,
+    /// chosen so that there are at most 40 intervals; with --epsilon none, one interval per distinct time if the times
+    /// are known, and otherwise the smallest width that the size limits allow]
     #[arg(long, value_name = "WIDTH", conflicts_with_all = ["intervals", "breaks"])]
     every: Option<f64>,
-    /// The number of equal time intervals. More intervals mean more noise.
+    /// The number of equally wide time intervals between 0 and the end of follow-up (--until). More intervals mean more
+    /// noise.
     #[arg(long, value_name = "N", conflicts_with = "breaks", value_parser = clap::value_parser!(u32).range(1..))]
     intervals: Option<u32>,
-    /// The end points of the time intervals, in ascending order.
+    /// The end points of the time intervals, in ascending order and in the unit of the time column. The first interval
+    /// starts at 0.
     #[arg(long, value_name = "T1,T2,...", value_delimiter = ',', conflicts_with = "until")]
     breaks: Vec<f64>,
-    /// The end of follow-up; longer times are censored at this time. [default: the upper bound of the time column]
+    /// The end of follow-up, in the unit of the time column. Records with a longer time are censored at TIME. [default:
+    /// the upper bound of the time column]
     #[arg(long, value_name = "TIME")]
     until: Option<f64>,
 }

@@ -20,11 +20,12 @@ use crate::{ColumnKind, Forecast, Outcome, Report, Request, Schema};
 /// The options of `tributary survival`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct SurvivalArgs {
-    /// "Surv(time, event) ~ group", or "~ 1" for one curve. Write `status == 2` or `status == 'dead'` for an event that is not
-    /// coded as 1 or true.
+    /// "Surv(time, event) ~ group" for one curve per group, or "Surv(time, event) ~ 1" for a single curve, where
+    /// `time`, `event` and `group` are column names. If events are not coded as 1 or true, replace `event` with a
+    /// comparison such as `status == 2` or `status == 'dead'`.
     #[arg(value_name = "FORMULA")]
     formula: String,
-    /// The table, or the dataset's name in the catalogue.
+    /// The dataset's name in the catalogue or, for local files, the TABLE in DATADIR/AGENCY/TABLE.csv.
     #[arg(value_name = "TABLE")]
     table: String,
     #[command(flatten)]

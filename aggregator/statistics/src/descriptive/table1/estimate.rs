@@ -30,7 +30,7 @@ pub(super) struct Moments {
     pub(super) mean_sampling: f64,
     /// The sampling variance of the variance.
     pub(super) variance_sampling: f64,
-    /// The sampling covariance of the mean and the variance.
+    /// The sampling covariance between the mean and the variance.
     pub(super) sampling_covariance: f64,
     /// The change in the mean caused by one standard deviation of each of three independent noise terms: in the sum,
     /// the sum of squares and the count.

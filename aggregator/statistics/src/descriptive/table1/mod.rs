@@ -17,20 +17,21 @@ use crate::{ColumnKind, Forecast, Outcome, Report, Request, Schema};
 /// The options of `tributary table1`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Table1Args {
-    /// The table, or the dataset's name in the catalogue.
+    /// The dataset's name in the catalogue or, for local files, the TABLE in DATADIR/AGENCY/TABLE.csv.
     #[arg(value_name = "TABLE")]
     table: String,
     /// The columns to summarise. Each additional column increases the noise in all of them. [default: all numeric and
-    /// categorical columns]
+    /// categorical columns except those in --by and --weight]
     #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
     columns: Vec<String>,
-    /// The column, or columns, whose groups are compared.
+    /// The grouping columns, separated by commas. Each combination of their values is one group to compare.
     #[arg(long, value_name = "GROUP", value_delimiter = ',')]
     by: Vec<String>,
-    /// Numeric columns that hold codes, to be counted instead of averaged.
+    /// Numeric columns to treat as categorical: the table shows a count for each value instead of the mean.
     #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
     categorical: Vec<String>,
-    /// Narrower bounds for a numeric column, which reduce its noise. Values outside these bounds are clamped.
+    /// Narrower bounds for a numeric column, which reduce the noise in its statistics. Values outside these bounds are
+    /// clamped. Repeat the option for several columns.
     #[arg(long, value_name = "COLUMN=LOW:HIGH", value_parser = parse_clip)]
     clip: Vec<Clip>,
     /// A column of survey weights.

@@ -38,7 +38,8 @@ pub(super) struct Entry {
     pub(super) percent: Option<f64>,
     pub(super) mean: Option<f64>,
     pub(super) sd: Option<f64>,
-    /// The 95 % interval of the mean or the percentage, with sampling error and noise.
+    /// `low` and `high` are the ends of the 95 % interval of the mean or the percentage, which accounts for sampling
+    /// error and noise.
     pub(super) low: Option<f64>,
     pub(super) high: Option<f64>,
     /// The half-width that noise alone would give that interval.
