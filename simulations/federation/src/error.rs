@@ -124,7 +124,7 @@ impl From<TrainerError> for SimulationError {
 /// Maximum number of list items in a message.
 const MAX_LISTED_ITEMS: usize = 6;
 
-/// Joins the first items of a list, and appends "and others" if there are more.
+/// Joins the first `MAX_LISTED_ITEMS` items of a list, and appends "and others" if there are more.
 pub fn join_truncated<S: Borrow<str>>(
     items: impl IntoIterator<Item = S>,
     separator: &str,

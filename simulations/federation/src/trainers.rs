@@ -49,7 +49,8 @@ pub fn use_proxy(program: &Path, count: NonZeroUsize) {
     PROXY.get_or_init(|| (program.to_owned(), count));
 }
 
-/// Returns the number of concurrent trainers for a model: the core count, or the capacity of the remote machines.
+/// Returns the number of concurrent trainers for a model: the number of proxy instances if a proxy forwards the model's
+/// calls to other machines, and otherwise the core count.
 pub fn concurrency(model: &ModelSpec) -> NonZeroUsize {
     match PROXY.get() {
         Some((_, count)) if trainers::needs_libtorch_trainer(model) => *count,

@@ -1,4 +1,4 @@
-//! The tables inside the source archive (a gzipped tar; one table is zipped once more).
+//! Extracts the tables from the source archive, a gzipped tar file. One table is in a zip file inside that archive.
 
 use std::io::{Cursor, Read};
 use std::path::Path;

@@ -11,7 +11,7 @@ use crate::files;
 /// Name of the manifest in its folder.
 pub const NAME: &str = "MANIFEST";
 
-/// Writes the manifest of everything below `dir` and returns its text; files in order of path.
+/// Writes the manifest of everything below `dir` and returns its text. The files are sorted by path.
 pub fn write(dir: &Path) -> Result<String> {
     let mut text = String::new();
     for path in files::list_recursively(dir)?.iter().filter(|path| **path != dir.join(NAME)) {

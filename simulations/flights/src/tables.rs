@@ -187,7 +187,8 @@ fn minutes_since_midnight(hhmm: u16) -> Result<u16> {
     bail!("{hhmm} is not a time of day")
 }
 
-/// The sector of a wind direction in degrees; 0 means calm (360 is north), none means variable.
+/// Converts a wind direction in degrees to its compass sector. A direction of 0 means calm, 360 means north, and `None`
+/// means variable wind.
 fn wind_sector(degrees: Option<f64>) -> &'static str {
     const SECTORS: [&str; 8] = ["N", "NE", "E", "SE", "S", "SW", "W", "NW"];
     match degrees {

@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(cells(&ua, 0, &names), ["1", "4", "8", "480", "30.5", "W"]);
         let names = ["block_minutes", "plane_age", "seats", "engine", "wind_gust"];
         assert_eq!(cells(&ua, 0, &names), ["375", "10", "150", "Turbo-fan", ""]);
-        // Fifteen minutes is not yet late; San Juan is one hour ahead.
+        // A delay of exactly 15 minutes does not count as late. San Juan is one hour ahead of New York.
         let b6 = dir.path().join("b6/train.csv");
         assert_eq!(cells(&b6, 0, &["late", "block_minutes", "plane_age"]), ["0", "76", ""]);
         let test = dir.path().join("test.csv");
@@ -160,7 +160,8 @@ mod tests {
     fn congestion_counts_the_whole_schedule() {
         let dir = tempfile::tempdir().unwrap();
         write_test_data(dir.path());
-        // 8 o'clock at JFK on 3 January: UA 1, B6 2, the cancelled UA 3 and ZZ 6, whose carrier is not an agency.
+        // Four flights are scheduled to leave JFK in the hour from 08:00 on 3 January: UA 1, B6 2, the cancelled UA 3
+        // and ZZ 6, whose carrier is not an agency.
         let names = ["origin_hour_flights", "origin_day_flights"];
         assert_eq!(cells(&dir.path().join("ua/train.csv"), 0, &names), ["4", "5"]);
     }

@@ -32,14 +32,15 @@ pub struct Options {
     /// A text to continue, instead of a question.
     #[arg(long, value_name = "TEXT", conflicts_with = "ask")]
     pub text: Option<String>,
-    /// The prompt: the user's message for a chat model, the value for a prompt template with one column, or otherwise a
-    /// text to continue.
+    /// The prompt. For a chat model, TEXT is the user's message. If the model's prompt template has one column, TEXT is
+    /// that column's value. Without template columns, the model continues TEXT. For a template with several columns,
+    /// use --ask instead.
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["ask", "text"])]
     pub question: Option<String>,
     /// For a chat model, the messages so far: [{"role": "user", "content": "..."}, ...].
     #[arg(long, value_name = "JSON", conflicts_with_all = ["ask", "text", "question"])]
     pub messages: Option<String>,
-    /// Omit the base model's answer.
+    /// Print only the fine-tuned model's output. By default, the base model's output is also printed, for comparison.
     #[arg(long)]
     pub no_base: bool,
     /// Maximum number of tokens to generate.
@@ -51,7 +52,8 @@ pub struct Options {
     /// Seed for sampling.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// Folder with the tokenizer and the base model [default: the run's assets folder, or the model's folder].
+    /// Folder with the tokenizer and the base model [default: the assets folder that the training run used; if there is
+    /// none, the base model's folder or, without a base model, the folder of the model file].
     #[arg(long, value_name = "DIR")]
     pub assets: Option<PathBuf>,
 }

@@ -25,14 +25,15 @@ const BATCH_SIZE: usize = 32;
 /// The options of `simulate tokenizer`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// The released decoder: model.safetensors, or the folder with it.
+    /// The released language model (a decoder): model.safetensors, or the folder with it.
     #[arg(long, value_name = "FILE|DIR")]
     pub model: PathBuf,
     /// Maximum vocabulary size of the new tokenizer.
     #[arg(long, value_name = "N", default_value_t = 1024,
         value_parser = clap::value_parser!(u32).range(i64::from(MIN_VOCABULARY)..=i64::from(MAX_VOCABULARY)))]
     pub vocabulary: u32,
-    /// Number of tokens that the model generates as training text. A larger sample covers rare byte pairs better.
+    /// Number of tokens that the model generates as training text for the new tokenizer. A larger sample covers rare
+    /// byte pairs better.
     #[arg(long, value_name = "N", default_value = "200000", value_parser = whole_size)]
     pub sample: usize,
     /// Seed of the generated texts.

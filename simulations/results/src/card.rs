@@ -83,8 +83,8 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     let stated_fairness =
         stated.get("fairness").and_then(|value| serde_json::from_value(value.clone()).ok());
     let mut derived = build(replayed)?.with_stated_fairness(stated_fairness);
-    // Software versions up to manifest version 12 wrote cards without calibration metrics. Cards of later jobs must
-    // include them.
+    // Software that used manifest version 12 or earlier wrote cards without calibration metrics. Cards of later jobs
+    // must include them.
     let may_be_older = replayed.job.manifest().version <= Version::TWELVE.number();
     if may_be_older && stated.get("calibration").is_none() {
         derived.calibration = None;

@@ -21,7 +21,8 @@ use super::{accounting_error, agency_rng};
 use crate::error::SimulationError;
 use crate::parallel;
 
-/// Limits on the distinct values kept per column. The limit for numbers is high enough to detect most integer columns.
+/// Limits on the number of distinct values kept per column. The limit for numbers is high enough to detect most integer
+/// columns.
 const DISTINCT_VALUES: DistinctLimits = DistinctLimits { numbers: 1 << 15, texts: MAX_VALUES };
 
 /// A folder with a subfolder for each agency, and how to read it.
@@ -30,7 +31,7 @@ pub struct LocalFiles {
     /// The folder with a subfolder for each agency: DATADIR/AGENCY/TABLE.csv.
     #[arg(long, value_name = "DATADIR")]
     pub data: Option<PathBuf>,
-    /// The seed of the noise: the same seed gives the same result [default: a new one each time].
+    /// Seed of the noise. The same seed gives the same result [default: a new random seed for each run].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
     /// Format settings that cannot be detected from the files.
@@ -39,7 +40,8 @@ pub struct LocalFiles {
 }
 
 impl LocalFiles {
-    /// Runs or plans the analysis. `notes` receives remarks about the files for the user, even if the analysis fails.
+    /// Runs the analysis or, with `--plan`, only reports its plan. `notes` receives remarks about the files for the
+    /// user, even if the analysis fails.
     ///
     /// # Errors
     /// If the tables cannot be read, the request does not match them, or no result can be computed from the sums.
@@ -167,7 +169,8 @@ impl LocalFiles {
     }
 }
 
-/// Returns the columns to scan: those that the request names and, if it uses all columns, those that every table has.
+/// Returns the columns to scan: those that the request names and, if the request is for all columns, those that every
+/// agency's table has.
 fn needed_columns(
     question: &AnalysisQuery<'_>,
     tables: &Tables,

@@ -1,4 +1,4 @@
-//! Simulates an SQL query to virtual agencies whose tables are in one folder.
+//! Simulates an SQL query at virtual agencies whose tables are in one folder.
 //!
 //! Counting, rounding, noise and the answer are the same as at real agencies. Masks are omitted because they cancel
 //! exactly in the sum. Column bounds and values are read from the tables, which is acceptable only because the user
@@ -28,7 +28,7 @@ pub use self::table::FileSettings;
 use self::table::{AgencyCounts, AgencyTable};
 use crate::error::SimulationError;
 
-/// Limits on the distinct values per column for exact answers.
+/// Limits on the number of distinct values per column in a query without noise.
 const EXACT_VALUE_LIMITS: DistinctLimits = DistinctLimits { numbers: 1 << 20, texts: 1 << 16 };
 
 /// A simulated query with its data and privacy settings.
@@ -172,7 +172,8 @@ impl QueryRequest {
         // Without noise, the rows per person need no limit.
         options.person.iter_mut().for_each(|person| person.records = u32::MAX);
         options.allows_unknown_values = true;
-        // Try one bin per distinct value first. If that vector is too long, compile again with the default limit.
+        // Try one bin per distinct value first. If that makes the query's vector too long, compile again with the
+        // default limit on the number of values.
         let finest = Options { max_values: EXACT_VALUE_LIMITS.numbers, ..options.clone() };
         let fits = |spec: &QuerySpec| spec.layout().is_some();
         let (mut spec, remarks) =
@@ -242,7 +243,7 @@ impl QueryRequest {
     }
 }
 
-/// Returns the random generator for `label`. It is deterministic if there is a seed.
+/// Returns a random generator that is derived from `seed` and `label`. Without `seed`, the operating system seeds it.
 fn agency_rng(seed: Option<u64>, label: &str) -> Result<SecretRng, SimulationError> {
     let Some(seed) = seed else { return SecretRng::from_os().map_err(SimulationError::settings) };
     let seed = tributary_secagg::hash(

@@ -26,10 +26,11 @@ pub struct FileSettings {
     /// The format settings that scenarios also have.
     #[command(flatten)]
     pub tables: TableFormat,
-    /// The pattern of ambiguous or unrecognised dates: "M/D/YYYY", "D-MON-YY", "YYYYMMDD".
+    /// Date pattern for columns whose date format is ambiguous or not recognised, such as "M/D/YYYY", "D-MON-YY" or
+    /// "YYYYMMDD".
     #[arg(long, value_name = "PATTERN")]
     pub date: Option<String>,
-    /// The first of the hundred years that YY in --date may mean: with 1930 that is 1930 to 2029.
+    /// Earliest year that a two-digit year (YY in --date) can mean. With 1930, such years are read as 1930 to 2029.
     #[arg(long, value_name = "YEAR")]
     pub first_year: Option<u16>,
 }

@@ -310,7 +310,7 @@ impl Federation {
     }
 }
 
-/// Returns a callback that reports a step with its progress.
+/// Returns a callback that sends `STEP_NAME: COMPLETED of TOTAL` to `on_status`.
 fn progress_reporter<'a>(
     step_name: &'a str,
     on_status: &'a mut dyn FnMut(&str),

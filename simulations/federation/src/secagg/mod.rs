@@ -2,7 +2,7 @@
 //! thresholds, the number of tolerated dropouts, traffic and time, and describes what the aggregator can learn.
 //! [`trial`] runs one real round with these settings.
 //!
-//! It is independent of jobs and data. `simulate check-config` prints a job's own plan.
+//! The calculator is independent of jobs and data. `simulate check-config` prints a job's own plan.
 
 mod page;
 pub mod party;
@@ -20,10 +20,11 @@ pub use traffic::{Rates, Times, Traffic};
 /// The inputs of the calculator.
 #[derive(Debug, Clone, PartialEq, clap::Args)]
 pub struct Settings {
-    /// Agencies on the roster.
+    /// Total number of agencies in the federation.
     #[arg(long, value_name = "N")]
     pub nodes: u16,
-    /// Length of each vector, in lanes (one per model parameter). Scientific notation such as 1e6 is accepted.
+    /// Number of elements (lanes) in each agency's vector: one per model parameter. Scientific notation such as 1e6 is
+    /// accepted.
     #[arg(long, value_name = "D", value_parser = whole)]
     pub dim: u32,
     /// Fraction of the agencies that may drop out of a round.
@@ -32,13 +33,15 @@ pub struct Settings {
     /// Fraction of the agencies that may collude with the aggregator.
     #[arg(long, value_name = "P", default_value_t = 0.1)]
     pub corrupt: f64,
-    /// Lower limit on the number of agencies in a sum.
+    /// Minimum number of agencies in a sum that the aggregator can unmask. The other options may lead to a higher
+    /// minimum.
     #[arg(long, value_name = "N", default_value_t = 5)]
     pub min_survivors: u16,
     /// Bits per lane (vector element), 1 to 32.
     #[arg(long, value_name = "B", default_value_t = 32)]
     pub bits: u8,
-    /// Largest absolute value in an agency's vector, to check that the sum cannot overflow.
+    /// Largest absolute value in an agency's vector. If given, the command fails if the sum over all agencies could
+    /// overflow a lane.
     #[arg(long, value_name = "V")]
     pub max_value: Option<u64>,
     /// Number of Shamir shares needed to reconstruct a mask seed. The default is the smallest safe number.
@@ -54,7 +57,7 @@ pub struct Settings {
 pub struct Calculation {
     /// Number of agencies, N.
     pub nodes: u16,
-    /// Agencies invited to a round.
+    /// Number of agencies invited to a round.
     pub cohort: u16,
     /// Number of lanes (elements) per vector.
     pub dim: u32,

@@ -96,7 +96,7 @@ impl Traffic {
 /// The masking speed of one core, in seconds per mask and lane.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Rates {
-    /// Seconds to apply one mask to one lane of up to 16 bits.
+    /// Seconds to apply one mask to one lane (vector element) of up to 16 bits.
     pub mask_narrow: f64,
     /// Seconds to apply one mask to one lane of 17 to 32 bits.
     pub mask_wide: f64,

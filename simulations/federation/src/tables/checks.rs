@@ -17,12 +17,12 @@ use crate::tables::user_tables::TableFile;
 /// A warning is given if at least this fraction of a column's cells is missing or in none of the job's categories.
 const WARNING_SHARE: f64 = 0.05;
 
-/// Warning threshold for out-of-bounds cells. It is low because even a few such cells may indicate a missing-value code
-/// such as -999.
+/// Fraction of a column's cells that must be out of bounds to cause a warning. It is low because even a few such cells
+/// may indicate a missing-value code such as -999.
 const CLAMPED_WARNING_SHARE: f64 = 0.01;
 
-/// Warning threshold for out-of-bounds cells if `simulate new` chose the bounds. It is higher than the fraction that
-/// those bounds clamp on purpose: the distribution's tails and typical missing-value codes.
+/// Replaces `CLAMPED_WARNING_SHARE` if `simulate new` chose the bounds. It is higher than the fraction that those
+/// bounds clamp on purpose: the distribution's tails and typical missing-value codes.
 const DRAFTED_CLAMPED_WARNING_SHARE: f64 = 0.25;
 
 impl Tables {

@@ -25,13 +25,13 @@ const EMPTY_ONE_IN: u64 = 50;
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Synthetic {
-    /// Number of agencies; the job must name as many.
+    /// Number of agencies. It must equal the length of the job's `agencies` list.
     pub agencies: usize,
-    /// Training records of each agency.
+    /// Number of training records per agency: one number for all, or a list in the order of the job's `agencies`.
     pub records: PerAgency,
-    /// Numeric columns, at least 2.
+    /// Number of numeric feature columns, at least 2.
     pub features: usize,
-    /// Held-out records, drawn from all agencies' populations in equal parts.
+    /// Total number of held-out records, drawn from all agencies' populations in equal parts.
     #[serde(default = "default_test_records")]
     pub test_records: u32,
     /// Standard deviation of a numeric column's mean across agencies. Within an agency, the column's standard deviation

@@ -23,12 +23,14 @@ const HEADER: &str = "age,school,hours,occupation,married,sex,income\n";
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SyntheticIncome {
-    /// Number of people at each agency.
+    /// Number of people per agency, before `lost` removes any: one number for all, or a list in the order of the job's
+    /// `agencies`.
     pub people: PerAgency,
-    /// Per agency, the fraction of high-income women whose rows are removed. The default is 0.
+    /// Maps an agency's name to the fraction of high-income women whose rows are removed from its training table.
+    /// Unlisted agencies lose no rows.
     #[serde(default)]
     pub lost: BTreeMap<String, f64>,
-    /// People in the test table, drawn equally from all agencies with no rows removed.
+    /// Number of people in the test table, drawn from all agencies in equal parts. `lost` does not apply to this table.
     #[serde(default = "default_test_people")]
     pub test_people: u32,
     /// Seed of the generator. The same seed gives the same files.

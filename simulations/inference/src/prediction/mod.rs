@@ -34,7 +34,8 @@ use tributary_results::results_folder;
 /// The options of `simulate predict`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// CSV, JSON lines or Parquet with the columns of the model's features. It needs no label.
+    /// The table whose rows are predicted, such as a CSV, JSON lines or Parquet file. It needs the model's feature
+    /// columns, but no label column.
     #[arg(value_name = "TABLE")]
     pub table: PathBuf,
     /// The released model: model.safetensors, or the folder with it.
@@ -43,19 +44,21 @@ pub struct Options {
     /// The file to write or replace: a NumPy array if its name ends in .npy, otherwise CSV.
     #[arg(long, value_name = "FILE")]
     pub out: PathBuf,
-    /// A column to copy before each row's predictions, such as an identifier.
+    /// A column of TABLE, such as an identifier, to copy into the first column of the CSV output.
     #[arg(long, value_name = "COLUMN")]
     pub id: Option<String>,
     /// Write the model's inputs instead of predictions: numbers clamped, transformed, scaled and standardised, and a 0
     /// or 1 for each value of a categorical column.
     #[arg(long)]
     pub inputs: bool,
-    /// For trees: write an XGBoost model to this file, and its inputs to --out instead of predictions. On these inputs
-    /// XGBoost agrees with the model for every row.
+    /// For boosted trees: export the model to this file in XGBoost's format. --out then receives the rows of TABLE
+    /// encoded as XGBoost inputs, instead of predictions. On these inputs, XGBoost makes the same predictions as the
+    /// released model.
     #[arg(long, value_name = "FILE", conflicts_with = "inputs")]
     pub xgboost: Option<PathBuf>,
-    /// Folder with the tokenizer and base model that the model names by their hashes [default: the run's assets folder,
-    /// or the model's folder].
+    /// Folder with the tokenizer and base model that the model names by their hashes [default: the assets folder that
+    /// the training run used; if there is none, the base model's folder or, without a base model, the folder of the
+    /// model file].
     #[arg(long, value_name = "DIR")]
     pub assets: Option<PathBuf>,
     /// Format settings that cannot be detected from the table.

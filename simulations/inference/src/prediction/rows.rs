@@ -29,7 +29,7 @@ pub(super) fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
     run.and_then(|run| run.tables).unwrap_or_default()
 }
 
-/// Reads a table in the first of the three formats that gives no error.
+/// Reads a table in the first of three candidate formats that gives no error.
 pub(super) fn load_any(
     table: (&Path, RetainedColumns<'_>),
     [first, others @ ..]: &[TableFormat; 3],

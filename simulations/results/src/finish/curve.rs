@@ -15,7 +15,7 @@ const PRETRAINED_POINTS: [u32; 2] = [4, 10];
 /// The evaluation schedule of a learning curve.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CurveSchedule {
-    /// The reduced number of points, if evaluation is slow.
+    /// The number of points that replaces `POINTS` for a pretrained model, which is slow to evaluate.
     reduced_points: Option<u32>,
 }
 

@@ -46,7 +46,8 @@ pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
     Some(spec.training)
 }
 
-/// Returns whether `training` reaches `defaults` both in rounds and in the product of rounds and learning rate.
+/// Returns whether `training` has at least as many rounds as `defaults`, and at least as large a product
+/// `rounds * learning_rate`.
 pub(super) fn trains_at_least_as_much(training: &TrainingSpec, defaults: &TrainingSpec) -> bool {
     let total_step_size = |spec: &TrainingSpec| spec.rounds as f32 * spec.learning_rate;
     training.rounds >= defaults.rounds && total_step_size(training) >= total_step_size(defaults)

@@ -5,9 +5,9 @@ use tributary_job::{Job, JobSpec};
 
 use tributary_federation::evidence::RunDir;
 
-/// Returns the file's job with the overrides of `job submit` (study, rounds and number of agencies) taken from the
-/// evidence, as are the values chosen for settings that the file leaves unset. Other settings of the file are
-/// unchanged.
+/// Returns the file's job with two kinds of values taken from the evidence: those that `job submit` may override
+/// (study, rounds and number of agencies), and those that it chose for settings that the file leaves unset. Other
+/// settings of the file are unchanged.
 #[must_use]
 pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
     // Verification reports invalid evidence later.

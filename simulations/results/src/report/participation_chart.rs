@@ -19,7 +19,7 @@ pub enum Presence {
     NotInvited,
 }
 
-/// The rounds `[from, to)`, in which an agency's presence is the same.
+/// The rounds `[from, to)`, during which an agency's presence does not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PresenceSpan {
     /// The agency's presence in these rounds.

@@ -9,11 +9,11 @@ use crate::error::{SimulationError, replace_file};
 /// Each agency's client state, in roster order.
 pub type ClientStates = Vec<Option<Vec<f32>>>;
 
-/// Prefix of the file names, followed by the number of completed rounds.
+/// Prefix of the file names. The rest of each name is the number of completed rounds.
 const FILE_PREFIX: &str = "own-";
 /// Length of the checksum at the start of each file.
 const HASH_BYTES: usize = 32;
-/// Length marker of an agency without client state.
+/// The value that is written in place of the state's length if an agency has no client state.
 const NO_STATE_MARKER: u64 = u64::MAX;
 
 /// Writes the client states, if any agency has one.
@@ -36,7 +36,8 @@ pub fn write(
     replace_file(&folder.join(format!("{FILE_PREFIX}{rounds}")), &bytes)
 }
 
-/// Returns the latest resumable round count up to `max_rounds`, with the client states at that point.
+/// Returns the largest number of completed rounds, at most `max_rounds`, after which the run can resume, and the client
+/// states after those rounds.
 pub fn read(folder: &Path, max_rounds: usize) -> Result<(usize, ClientStates), SimulationError> {
     let mut files = files(folder);
     if files.is_empty() {

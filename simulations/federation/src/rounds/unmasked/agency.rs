@@ -18,7 +18,8 @@ pub struct Agency {
     pub client_state: Option<Vec<f32>>,
     /// Index of the next draw.
     next_draw: u64,
-    /// The operation and survivor count for which the presampled noise is calibrated, and the index of its draw.
+    /// The operation and survivor count for which the presampled noise is calibrated, and the index of the draw that
+    /// seeded this noise.
     noise_pool: Option<((Operation, u16), u64)>,
     /// The survivor count for which to presample noise: that of the last attempt whose plan set `fallback_survivors`,
     /// or `u16::MAX` (the whole cohort) if there was no such attempt since the start or the last crash.

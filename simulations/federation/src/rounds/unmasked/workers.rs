@@ -20,7 +20,8 @@ use crate::{parallel, trainers};
 /// One agency's part in an attempt.
 pub struct Task {
     pub agency: usize,
-    /// Index of the group sum to which the vector is added.
+    /// Index of the sum to which the vector is added. There are several sums only if the scenario's defence divides the
+    /// agencies into groups.
     pub group: usize,
     /// The indices from which the agency's random seeds for this attempt are derived.
     pub draws: Draws,

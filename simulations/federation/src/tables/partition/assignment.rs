@@ -33,7 +33,7 @@ pub(super) fn assign_rows(
         return Err("the table has no records".to_owned());
     }
     // If the partition column identifies persons, holding out a person removes that partition key from training. Allow
-    // this while one key per agency remains.
+    // this as long as at least as many keys as agencies remain.
     let spare_keys = match by {
         PartitionRule::Column { .. } if rows.has_persons() => {
             rows.key_count().saturating_sub(agencies)

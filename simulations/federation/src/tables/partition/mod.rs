@@ -71,7 +71,7 @@ pub enum PartitionRule {
         alpha: f64,
     },
     /// All records with the same value in a column go to the same agency. Agencies get several values if there are more
-    /// values than agencies. A value that matches an agency's name goes to that agency.
+    /// values than agencies. Records whose value matches an agency's name go to that agency.
     Column {
         /// The column to split by.
         column: String,

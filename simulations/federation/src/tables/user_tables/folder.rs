@@ -29,7 +29,7 @@ pub struct UserTables {
 }
 
 impl UserTables {
-    /// A folder of tables in this format; reads nothing yet.
+    /// Describes a folder whose tables have the given format, without reading them.
     pub fn new(root: PathBuf, format: TableFormat) -> Self {
         Self { root, format, dataset: None }
     }
@@ -155,7 +155,7 @@ impl UserTables {
         self.format.find_error(&self.paths(agencies), spec, assets)
     }
 
-    /// Every table with the path of its copy, including agencies' own held-out records.
+    /// Returns the path of every table and the path of its copy. Test tables in the agencies' own folders are included.
     fn copy_paths(&self, agencies: &[String], to: &DataDir) -> Vec<(PathBuf, PathBuf)> {
         let agency_test_copy = |agency: &String| {
             let path = find_table(&self.root.join(agency), "test");
@@ -167,7 +167,8 @@ impl UserTables {
     }
 }
 
-/// The table of this name in a folder: CSV, or else Parquet, or else the only file of another format.
+/// Returns the path of the table `name` in `folder`. Prefers CSV, then Parquet, and then a file in another format if
+/// only one such file has that name.
 fn find_table(folder: &Path, name: &str) -> PathBuf {
     let [csv, parquet] = ["csv", "parquet"].map(|ending| folder.join(format!("{name}.{ending}")));
     let candidates = [csv.clone(), parquet, folder.join(name)];

@@ -35,31 +35,33 @@ use crate::error::SimulationError;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, clap::Args)]
 #[serde(default, deny_unknown_fields)]
 pub struct TableFormat {
-    /// The text encoding, if it is not UTF-8 and there is no byte order mark.
+    /// The text encoding. It is needed only for files that are not UTF-8 and have no byte order mark.
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
-    /// The character between cells, if it is not a comma, semicolon, tab or bar.
+    /// The character between cells. A comma, semicolon, tab or vertical bar is detected automatically.
     #[arg(long, value_name = "CHARACTER")]
     delimiter: Option<char>,
-    /// The decimal mark, `.` or `,`; the other one may separate thousands.
+    /// The decimal mark, `.` or `,`. The other of these two characters is accepted as a thousands separator.
     #[arg(long, value_name = "MARK")]
     decimal: Option<char>,
-    /// Texts that mean that a cell is missing.
+    /// Cell contents that are read as missing values, such as -999.
     #[arg(long, value_name = "TEXT,..", value_delimiter = ',', allow_hyphen_values = true)]
     missing: Vec<String>,
-    /// The time zone to which timestamps with a UTC offset, and Parquet timestamps, are converted.
+    /// The time zone to which timestamps with a UTC offset, and Parquet timestamps, are converted, such as
+    /// `Europe/Berlin`. The default is UTC.
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     timezone: Option<String>,
-    /// The worksheet of an Excel workbook that has several.
+    /// The worksheet to read, if an Excel workbook has several worksheets.
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
-    /// The file to read in a zip archive that has several.
+    /// The file to read, if a zip archive contains several files.
     #[arg(long, value_name = "NAME")]
     member: Option<String>,
-    /// Read fixed-width text by this layout: a CSV file with the columns name, start, end or width, and optionally decimals.
+    /// Read fixed-width text with the field positions in this CSV file. The CSV file has the columns `name`, `start`,
+    /// either `end` or `width`, and optionally `decimals` (the number of implied decimal places).
     #[arg(long, value_name = "LAYOUT.csv", value_parser = |path: &str| Layout::from_file(path))]
     layout: Option<Layout>,
-    /// Lines or rows above the header, or above the first record of fixed-width text.
+    /// Number of lines or worksheet rows to skip before the header, or before the first record of fixed-width text.
     #[arg(long, value_name = "N")]
     lines_above: Option<usize>,
     /// A row filter expression, as in an agency's mapping.
