@@ -12,8 +12,8 @@ use crate::{Aggregator, Evidence, Job, Node};
 /// Number of records per agency.
 pub const RECORDS: usize = 300;
 
-/// A federation of real processes. Dropping it kills them; if a test has failed, the ends of all
-/// logs are printed first.
+/// A federation of real processes. Dropping it kills them; if a test has failed, the last lines of all logs are printed
+/// first.
 #[derive(Debug)]
 pub struct Federation {
     /// The aggregator.
@@ -88,7 +88,7 @@ impl Federation {
         self.nodes.iter().map(Node::agency).collect()
     }
 
-    /// A node by its agency.
+    /// Returns the node of the named agency.
     ///
     /// # Panics
     /// If there is none.

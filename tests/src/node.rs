@@ -112,7 +112,7 @@ impl Node {
         self.start(variables);
     }
 
-    /// Runs the daemon when it is expected to exit with an error.
+    /// Runs the daemon until it exits. Use this if the daemon is expected to fail.
     pub fn try_serve(&self) -> Outcome {
         call(&mut self.serve_command())
     }

@@ -24,7 +24,7 @@ pub struct PlanReport {
     pub job: String,
     /// Agencies with their declared records.
     pub agencies: Vec<(String, u64)>,
-    /// Colluding agencies C that the protocol tolerates.
+    /// C, the number of colluding agencies that the protocol tolerates.
     pub corrupt: u16,
     /// Signatures that make a quorum.
     pub quorum: u16,
@@ -53,10 +53,10 @@ pub struct PlanReport {
     /// The noise of each operation's releases; absent in mode `none`, and for operations that the job does not run.
     #[serde(flatten, serialize_with = "serialize_by_operation")]
     pub noise: Vec<(Operation, Option<NoiseReport>)>,
-    /// Estimates for adapters on a pretrained language model.
+    /// Estimated memory, time and noise for fine-tuning a pretrained language model.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tuning: Option<TuningPlan>,
-    /// The records needed by each criterion of the fairness gate.
+    /// The number of held-out records needed by each criterion of the fairness gate.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gate: Vec<GateReport>,
     /// Privacy mode.
@@ -103,7 +103,7 @@ pub struct NoiseReport {
     pub sampling_rate: f64,
 }
 
-/// The records needed by one criterion of the fairness gate.
+/// The number of held-out records needed by one criterion of the fairness gate.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct GateReport {
     /// The compared metric.

@@ -18,7 +18,7 @@ pub enum ProgressFormat {
     /// A bar on a terminal; silent elsewhere.
     #[default]
     Bar,
-    /// For programs: a line on standard error for each event.
+    /// One line of JSON on standard error for each event, for other programs to read.
     Json,
     /// No progress output.
     #[value(name = "none")]

@@ -66,7 +66,7 @@ impl TuningPlan {
 
     /// Returns warnings if the noise is too large or too little of the data is read.
     pub fn warnings(&self) -> Vec<String> {
-        // The noise of independent rounds averages out with the square root of their number.
+        // Averaging over n independent rounds divides the noise by `sqrt(n)`.
         let noise_warning =
             self.noise_to_signal.filter(|ratio| *ratio > f64::from(self.rounds).sqrt());
         let noise_warning = noise_warning.map(|ratio| {

@@ -13,7 +13,7 @@ use tributary_results::verify::verify;
 
 const AGENCIES: [&str; 5] = ["aa", "dl", "ev", "ua", "us"];
 
-/// 200 flights of each agency: three of four from JFK, the others from Newark and 20 minutes late.
+/// Each agency gets 200 flights. Three quarters leave from JFK; the others leave from Newark and are 20 minutes late.
 fn tables() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let mut text = "port,late\n".to_owned();

@@ -94,7 +94,7 @@ fn models(best: &str, trees: f64, logistic: f64) -> Models {
     Models { best: best.into(), tried: tried.into() }
 }
 
-/// A point of a curve, with AUC and accuracy if it has them.
+/// Returns a point of a learning curve, with an optional AUC and accuracy.
 fn point(round: u32, auc_and_accuracy: Option<(f64, f64)>, test_log_loss: f64) -> CurvePoint {
     let (test_auc, test_accuracy) = auc_and_accuracy.unzip();
     CurvePoint { round, test_auc, test_accuracy, test_explained: None, test_log_loss }

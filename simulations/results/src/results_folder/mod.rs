@@ -34,7 +34,7 @@ const ASSETS: &str = "assets";
 pub struct RunFolder {
     root: PathBuf,
     written: WrittenFiles,
-    /// The operating system releases the lock however the process ends.
+    /// The operating system releases the lock when the process ends, even by a crash.
     _lock: File,
 }
 
@@ -170,7 +170,7 @@ impl RunFolder {
         hashes(&staging, &files(&staging, &staging)?)
     }
 
-    /// Returns the existing files that have the names of new ones but other contents.
+    /// Returns each existing file that has the same name as a staged file but different contents.
     fn conflicting_files(&self, staged_files: &Hashes) -> Result<Hashes, SimulationError> {
         let mut existing = hashes(&self.root, staged_files.keys())?;
         existing.retain(|name, hash| staged_files.get(name) != Some(hash));

@@ -30,7 +30,7 @@ pub struct WrittenFiles {
 }
 
 impl WrittenFiles {
-    /// Opens the list of `command` in `root`, creating the folder if needed.
+    /// Opens the list of files that `command` has written to `root`, creating the folder if needed.
     pub fn open(command: &str, root: &Path) -> Result<Self, SimulationError> {
         let folder = root.join(FOLDER);
         make_folder(&folder)?;

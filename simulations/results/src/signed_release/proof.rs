@@ -78,7 +78,7 @@ fn check_model_and_card(
     Ok(())
 }
 
-/// Recomputes one job's lineage, taking those of earlier jobs as stated.
+/// Recomputes one job's lineage, assuming that the release states the lineages of earlier jobs correctly.
 fn recompute(
     (stated, predecessors): (&Lineage, &[Lineage]),
     run: &RunDir,

@@ -41,14 +41,14 @@ pub struct Summary {
     pub rounds: u32,
     /// Number of training rounds among `rounds`.
     pub training_rounds: u32,
-    /// Whether the job's rounds and learning rate are at least those that it would get by default.
+    /// Whether both `rounds` and `rounds * learning_rate` are at least as large as with the job's default settings.
     #[serde(default, skip_serializing_if = "is_false")]
     pub default_training: bool,
     /// Total number of attempts over all rounds.
     pub attempts: u32,
     /// Names of the survivors, a list per certified round.
     pub survivors: Vec<Vec<String>>,
-    /// Dropouts by round. Rounds without any are omitted.
+    /// The agencies that dropped out, by round. Rounds without dropouts are omitted.
     pub dropped: BTreeMap<u32, Vec<String>>,
     /// Minimum number of survivors whose sum is unmasked.
     pub min_survivors: u16,
@@ -128,7 +128,8 @@ pub struct Summary {
     /// Exposure of the canaries planted in the training texts, if any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub canaries: Vec<Exposure>,
-    /// Bits per token of a language model: per byte or character, where those are the tokens.
+    /// A language model's test loss in bits per token. Depending on the tokenizer, a token may be a single byte or
+    /// character.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bits_per_token: Option<MetricByModel>,
     /// Error metrics, if the label is a number or a count.
@@ -148,7 +149,7 @@ pub struct Summary {
     pub epsilon: Option<f64>,
     /// Delta of the whole job.
     pub delta: f64,
-    /// Epsilon that the plan would have spent with every attempt used.
+    /// The epsilon that the job would have spent if it had used every attempt that its plan allows.
     pub planned_epsilon: Option<f64>,
     /// Epsilon against each adversary, strongest guarantee first.
     pub epsilon_against: Vec<AgainstAdversary>,
@@ -398,12 +399,13 @@ impl Summary {
         Convergence::from_run(&self.learning_curve, run)
     }
 
-    /// How many of the first [`Self::remarks`] warn that the model is miscalibrated or worse than a constant.
+    /// Returns the number of warnings that the model is miscalibrated or worse than a constant prediction. These
+    /// warnings come first in [`Self::remarks`].
     pub fn warning_count(&self) -> usize {
         self.calibration.as_ref().map_or(0, |found| calibration::warnings(found).len())
     }
 
-    /// In how many rounds an agency's vector is in the sum.
+    /// Returns the number of rounds whose sum includes the agency's vector.
     pub fn rounds_survived(&self, agency: &str) -> usize {
         let includes_agency = |round: &&Vec<String>| round.iter().any(|name| name == agency);
         self.survivors.iter().filter(includes_agency).count()

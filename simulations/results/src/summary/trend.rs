@@ -14,7 +14,7 @@ const MIN_POINTS: usize = 5;
 const SIGNIFICANCE: f64 = 0.01;
 /// Smallest improvement worth more rounds: relative for the loss, and absolute for AUC, accuracy or explained variance.
 const MIN_GAIN: f64 = 0.005;
-/// The value that replaces `MIN_GAIN` for a run whose rounds and learning rate are at least the defaults.
+/// The value that replaces `MIN_GAIN` for a run with `has_default_training`.
 const MIN_GAIN_WITH_DEFAULTS: f64 = 0.01;
 
 /// The properties of a run, besides its learning curve, that determine whether more training would help.
@@ -22,7 +22,7 @@ const MIN_GAIN_WITH_DEFAULTS: f64 = 0.01;
 pub struct RunProperties {
     /// Whether early stopping ended the run.
     pub stopped_early: bool,
-    /// Whether the run's rounds and learning rate are at least the defaults.
+    /// Whether both `rounds` and `rounds * learning_rate` are at least as large as with the job's default settings.
     pub has_default_training: bool,
     /// Whether the run uses differential privacy.
     pub is_private: bool,
@@ -65,7 +65,7 @@ impl Convergence {
         }
     }
 
-    /// Assesses a learning curve by its second half, or at least its last five points.
+    /// Assesses a learning curve by its second half, or by its last five points if the second half has fewer.
     pub fn from_curve(curve: &[CurvePoint]) -> Self {
         Self::with_thresholds(curve, MIN_GAIN, MIN_GAIN)
     }

@@ -11,7 +11,7 @@ use tributary_job::spec::ChatRole::{self, Assistant, System, User};
 
 use super::template::Template;
 
-/// The contents of the messages in a sample conversation.
+/// The marker strings that serve as message contents in a sample conversation.
 const MARKERS: [&str; 7] = [
     "MARKERZERO",
     "MARKERONE",

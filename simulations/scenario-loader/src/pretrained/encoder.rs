@@ -9,7 +9,8 @@ use tributary_data::assets::file_sha256;
 use tributary_hub_client::{Model, WEIGHTS, list_weight_files};
 use tributary_job::family::{EncoderKind, Origin};
 
-/// Each size's key in a job, with its keys in BERT and DistilBERT configurations.
+/// For each dimension of the architecture, its setting name in a job, and its names in the `config.json` of BERT and of
+/// DistilBERT.
 const SIZES: [(&str, [&str; 2]); 6] = [
     ("layers", ["num_hidden_layers", "n_layers"]),
     ("width", ["hidden_size", "dim"]),

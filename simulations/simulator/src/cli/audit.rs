@@ -30,17 +30,18 @@ pub struct AuditArgs {
     /// A scenario whose job is audited, using the record counts of its tables.
     #[arg(long, value_name = "SCENARIO.toml")]
     pub scenario: Option<PathBuf>,
-    /// Declared records of each agency, in the order of the job [default: 10,000 each].
+    /// Declared (public) record count of each agency, in the order of the job's `agencies` [default: 10,000 each].
     #[arg(long, value_name = "N1,N2,..", value_delimiter = ',', requires = "job")]
     pub declared: Vec<u64>,
     /// Audit the job with its vectors in compact encoding, scaled so that the root mean square of a clipped vector's
-    /// coordinates is this many integer units [4 if no value is given]. The built-in job is audited in both encodings.
+    /// coordinates is this many integer units [4 if no value is given]. Without this option or --mutant, the built-in
+    /// job is audited in both the default (wide) and the compact encoding.
     #[arg(long, value_name = "RESOLUTION", num_args = 0..=1, default_missing_value = "4")]
     pub compact: Option<f64>,
-    /// Run a fifth of the repetitions.
+    /// Run a fifth of the default number of repetitions.
     #[arg(long, conflicts_with = "thorough")]
     pub quick: bool,
-    /// Run ten times the repetitions.
+    /// Run ten times the default number of repetitions.
     #[arg(long)]
     pub thorough: bool,
     /// Seed of every random choice; the same seed gives the same report.
@@ -49,18 +50,18 @@ pub struct AuditArgs {
     /// The trainer that computes gradients.
     #[arg(long, value_enum, default_value = "reference")]
     pub trainer: TrainerKind,
-    /// Audit a deliberately broken pipeline instead, to see what a failure looks like. If the chosen fault is in the
-    /// compact encoding, that encoding is enabled automatically.
+    /// Audit a deliberately broken pipeline instead of the real one, to see what a failure looks like. If the chosen
+    /// fault is in the compact encoding, that encoding is enabled automatically.
     #[arg(long, value_enum, value_name = "NAME")]
     pub mutant: Option<Mutant>,
     /// The job's privacy statement. If the audit passes, a copy with the measured lower bound on epsilon is written
-    /// beside it as NAME-audited.json.
+    /// beside it as FILE-audited.json.
     #[arg(long, value_name = "FILE.json", conflicts_with = "mutant")]
     pub statement: Option<PathBuf>,
     /// Print the report as JSON.
     #[arg(long)]
     pub json: bool,
-    /// Write the report as JSON.
+    /// Write the report as JSON to this file.
     #[arg(long, value_name = "FILE.json")]
     pub out: Option<PathBuf>,
 }

@@ -13,7 +13,8 @@ pub struct TablesArgs {
     /// Folder with one subfolder per agency.
     #[arg(long, value_name = "DATADIR")]
     pub data: PathBuf,
-    /// Write the rows of all agencies into this new CSV file instead, with a column that names each row's agency.
+    /// Instead of showing the columns, write all agencies' rows of TABLE into this new CSV file, with a column that
+    /// names each row's agency.
     #[arg(long, value_name = "FILE.csv", requires = "table")]
     pub pool: Option<PathBuf>,
     /// Print the result as JSON.

@@ -98,7 +98,7 @@ fn show(report: &Path, data: &Path, out: &Path) -> Result<()> {
     showcase::visit(&programs, data, &out.join("portal"))
 }
 
-/// The first of these folders that has the programs of a federation.
+/// Returns the first of these folders that contains the aggregator and node programs.
 fn find_daemon_folder(mut folders: impl Iterator<Item = PathBuf>) -> Option<PathBuf> {
     folders.find(|folder| DAEMONS.iter().all(|name| folder.join(name).is_file()))
 }

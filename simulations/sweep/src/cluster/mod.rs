@@ -23,11 +23,11 @@ const MAX_NAME_LENGTH: usize = 40;
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "On a cluster")]
 pub struct ClusterOptions {
-    /// Submit the sweep to Slurm: an array of tasks that share the cells, followed by a job that writes the result
-    /// tables.
+    /// Submit the sweep to Slurm: an array of tasks that each train some of the cells (the sweep's runs), followed by a
+    /// job that writes the result tables.
     #[arg(long, group = "cluster", conflicts_with = "task")]
     pub slurm: bool,
-    /// Write a manifest for Kubernetes: an indexed job whose tasks share the cells.
+    /// Write a manifest for Kubernetes: an indexed job whose tasks each train some of the cells.
     #[arg(
         long,
         value_name = "FILE.yaml",
@@ -38,16 +38,16 @@ pub struct ClusterOptions {
         requires = "mount"
     )]
     pub kubernetes: Option<PathBuf>,
-    /// Number of tasks [default: one for each cell, at most 1000].
+    /// Number of tasks [default: the number of cells or 1000, whichever is smaller].
     #[arg(long, value_name = "N", requires = "cluster")]
     pub tasks: Option<NonZeroUsize>,
     /// Maximum number of concurrent tasks [default: no limit].
     #[arg(long, value_name = "N", requires = "cluster")]
     pub at_once: Option<NonZeroUsize>,
-    /// Processor cores of a task.
+    /// Number of processor cores to request for each task.
     #[arg(long, value_name = "N", requires = "cluster")]
     pub cpus_per_task: Option<NonZeroUsize>,
-    /// Memory of a task, such as 8G or 500M.
+    /// Memory to request for each task, such as 8G or 500M.
     #[arg(long, value_name = "SIZE", requires = "cluster")]
     pub memory: Option<String>,
     /// Slurm: time limit of a task, such as 2:00:00.
@@ -65,7 +65,7 @@ pub struct ClusterOptions {
         allow_hyphen_values = true
     )]
     pub sbatch: Vec<String>,
-    /// Slurm: only write the script, and print the commands that submit it.
+    /// Slurm: write the batch script and print the commands that would submit it, without running them.
     #[arg(long, requires = "slurm", conflicts_with = "kubernetes")]
     pub dry_run: bool,
     /// Kubernetes: a container image that contains `simulate`.
@@ -74,7 +74,7 @@ pub struct ClusterOptions {
     /// Kubernetes: the persistent volume claim that contains the sweep file, its data and the results folder.
     #[arg(long, value_name = "NAME", requires = "kubernetes")]
     pub claim: Option<String>,
-    /// Kubernetes: the volume's mount path, both on this machine and in the tasks.
+    /// Kubernetes: the volume's mount path on this machine. The tasks mount the volume at the same path.
     #[arg(long, value_name = "PATH", requires = "kubernetes")]
     pub mount: Option<PathBuf>,
 }

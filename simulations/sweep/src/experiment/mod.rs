@@ -59,17 +59,20 @@ pub struct Options {
     /// Results folder.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Number of seeds for each combination of settings, at most 10000, overriding the file [default: 3].
+    /// Number of seeds for each combination of settings, at most 10000 [default: the file's `seeds` setting, or 3 if
+    /// that is unset].
     #[arg(long, value_name = "N")]
     pub seeds: Option<u32>,
-    /// Cells to train concurrently. More than one helps with few agencies and short rounds.
+    /// Number of cells to train concurrently. A cell is one run, for one combination of settings and seed. Values above
+    /// 1 save time if there are few agencies and rounds are short.
     #[arg(long, value_name = "N", default_value = "1")]
     pub jobs: NonZeroUsize,
-    /// Train one of N parts of the cells, from 0/N to N-1/N, on machines that share the results folder. The last task
-    /// to finish writes the result tables.
+    /// Divide the cells among N tasks, and run only task K, where K is from 0 to N-1. The tasks may run on different
+    /// machines, but must share the results folder. The last task to finish writes the result tables.
     #[arg(long, value_name = "K/N")]
     pub task: Option<Task>,
-    /// Run a smoke test with one seed and a tenth of the rounds.
+    /// Run a smoke test with one seed and a tenth of the rounds. If the file has a `[quick]` section, its settings
+    /// apply instead of the reduction in rounds.
     #[arg(long)]
     pub quick: bool,
 }

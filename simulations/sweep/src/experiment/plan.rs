@@ -28,17 +28,20 @@ pub struct Experiment {
     same_start: bool,
     /// The baselines to train, without federation or privacy.
     compare: Vec<TrainingMethod>,
-    /// The models used for baselines. With `same-network`, each is trained once rather than per seed.
+    /// The models used for baselines. With `same-network`, each baseline is trained only once instead of once per seed.
     pub comparisons: BaselineModels,
-    /// Training schedules that replace `comparisons` for text models.
+    /// For text models only: the training schedule of the `pooled` or `alone` baseline. A baseline with a schedule
+    /// ignores `comparisons`.
     passes: BTreeMap<TrainingMethod, Passes>,
-    /// Approximate number of points on a learning curve; 0 for none.
+    /// Approximate number of points on a learning curve. With 0, no curve is recorded.
     pub curve: Option<u32>,
-    /// Job overrides for `--quick`. Without them, `--quick` runs a tenth of the rounds.
+    /// Settings that override those of the job when `--quick` is given. Without this section, `--quick` runs a tenth of
+    /// the rounds.
     quick: Option<Table>,
     /// Whether each agency has held-out records of its own, in `AGENCY/test.csv`.
     pub sites: bool,
-    /// Job overrides. A list gives one cell per value, and several lists give all combinations.
+    /// Each entry overrides settings of the job or scenario. If a setting is given a list, the sweep runs each value.
+    /// If one entry has several lists, the sweep runs every combination of their values.
     vary: Vec<Table>,
     /// Names of the `[privacy]` settings that the job file omits. A job in privacy mode `none` gets placeholder values
     /// for these settings, and cells of other modes must not inherit the placeholders.
@@ -46,7 +49,7 @@ pub struct Experiment {
     pub not_given: Vec<&'static str>,
 }
 
-/// The seeds of each combination of settings: a count, which means 0, 1, 2 and so on, or an explicit list.
+/// The seeds of each combination of settings: either a count N, which selects the seeds 0 to N - 1, or a list of seeds.
 #[derive(Debug, Deserialize)]
 #[serde(untagged, expecting = "a number of runs, or a list of seeds")]
 enum Seeds {

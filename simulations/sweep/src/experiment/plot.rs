@@ -110,7 +110,7 @@ mod tests {
         let svg = comparison(&rows(&[0.7, 0.85, 0.95].map(runs_around).concat()), &[], "").unwrap();
         let length = |bar: &str| {
             let x = |at| bar.split('"').nth(at).unwrap().parse::<f64>().unwrap();
-            // Split at quotes, pieces 1 and 5 are the line's `x1` and `x2` attributes.
+            // After splitting at quotation marks, pieces 1 and 5 are the line's `x1` and `x2` attributes.
             x(5) - x(1)
         };
         // An interval is drawn as three lines of class `reach`: the bar, then its two end caps.

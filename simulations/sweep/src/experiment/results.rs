@@ -162,7 +162,8 @@ pub struct Row {
 
 impl Row {
     /// Returns the mean and standard deviation of the primary metric, and its display name. The first available one is
-    /// used: bits per token, explained share, squared error, mean accuracy of the sites, AUC or accuracy.
+    /// used: bits per token, R squared or explained deviance, squared error, mean accuracy of the sites, AUC or
+    /// accuracy.
     pub fn quality(&self) -> ((f64, f64), &'static str) {
         let order = [
             ("bits", "bits per token"),
@@ -242,7 +243,7 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
     rows
 }
 
-/// A metric: its column name, display name, display factor, decimal places and accessor.
+/// A metric: its column name, display name, multiplier for display, decimal places and accessor.
 pub type Figure = (&'static str, &'static str, f64, usize, fn(&Run) -> Option<f64>);
 
 /// All metrics. Each becomes a column if any run has it. A site is an agency, and per-agency offsets are added to the

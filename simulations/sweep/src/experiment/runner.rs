@@ -104,8 +104,9 @@ impl<'a> Runner<'a> {
         Ok(run.filter(|run| self.matches_sites_setting(sweep_cell, run)))
     }
 
-    /// Whether a cached run has per-agency results exactly if the sweep asks for them. `sites` is usually not part of
-    /// the cache key, because adding it would invalidate the results that earlier releases cached.
+    /// Returns whether the presence of per-agency results in a cached run agrees with the sweep's `sites` setting.
+    /// `sites` is usually not part of the cache key, because adding it would invalidate the results that earlier
+    /// releases cached.
     fn matches_sites_setting(&self, sweep_cell: &SweepCell, run: &Run) -> bool {
         let expects_sites =
             self.sweep.experiment.sites && !sweep_cell.cell.job.data.has_numeric_predictions();
@@ -182,7 +183,7 @@ impl<'a> Runner<'a> {
                 (self.trainer, self.sweep.experiment.comparisons),
             ),
         };
-        // The first evaluation is on the common test table, and the rest are on each agency's own.
+        // The first evaluation is on the common test table, and the rest are on the agencies' own test tables.
         let evaluation = match cell.method {
             TrainingMethod::Federated => self.train_federated(
                 (cell, &sweep_cell.conditions),

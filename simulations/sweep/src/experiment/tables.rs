@@ -169,8 +169,8 @@ impl Source {
             return Ok(DataDir::new(destination));
         }
         let lock = File::create(&path).map_err(SimulationError::io(&path))?;
-        // The operating system releases the lock however its holder ends. Without file locks, several processes build
-        // the same tables, which only wastes time.
+        // The operating system releases the lock even if its holder crashes. Without file locks, several processes
+        // build the same tables, which only wastes time.
         let _ = lock.lock();
         if destination.is_dir() {
             drop(fs::remove_file(&path));

@@ -37,7 +37,7 @@ const FOLDER: &str = "federal_ai_inventory";
 /// The options of `simulate inventory`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// Folder with federal_ai_inventory in it, or that folder itself.
+    /// The folder `federal_ai_inventory`, or its parent folder.
     #[arg(long, value_name = "DIR")]
     pub data: PathBuf,
     /// Folder with model.safetensors and tokenizer.json of all-MiniLM-L6-v2.

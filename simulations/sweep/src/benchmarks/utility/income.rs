@@ -17,7 +17,7 @@ const RAW_COLUMNS: &str = "AGEP,COW,SCHL,MAR,OCCP,POBP,RELP,WKHP,SEX,RAC1P,PINCP
 const COLUMNS: &str = "age,worker,school,married,occupation,born,relation,hours,sex,race,income";
 /// Number of consecutive occupation codes in one group.
 const OCCUPATION_GROUP_SIZE: u32 = 250;
-/// Codes of places of birth up to this one are states of the US.
+/// The highest place-of-birth code that denotes a US state.
 const LAST_STATE: u32 = 56;
 
 /// Reads `<STATE>.csv` of each state in `dir`. With `validation`, the held-out rows are discarded and every fifth

@@ -45,9 +45,9 @@ const RESULTS: [&str; 7] = [
 /// The benchmark problem to run, or all problems.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Choice {
-    /// Heart disease at four hospitals, the split of FLamby.
+    /// Heart disease at four hospitals, with the train/test split of the FLamby benchmark.
     Heart,
-    /// Handwritten digits, ten agencies with their own writers.
+    /// Handwritten digits, divided among ten agencies by writer.
     Digits,
     /// The demo's flights of ten carriers.
     Flights,
@@ -63,13 +63,14 @@ pub struct Options {
     /// The benchmark problem to run.
     #[arg(value_enum, default_value = "all")]
     pub problem: Choice,
-    /// Folder with heart_disease, mnist_by_writer, flights-v1 and acs_income_states, or one of those itself.
+    /// The parent folder of the data folders `heart_disease`, `mnist_by_writer`, `flights-v1` and `acs_income_states`.
+    /// For a single problem, you can give its data folder directly.
     #[arg(long, value_name = "DIR")]
     pub data: PathBuf,
     /// Results folder.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Runs of each mode and epsilon, with different noise.
+    /// Number of runs for each combination of privacy mode and epsilon. Each run has a different seed.
     #[arg(long, value_name = "N", default_value_t = 3)]
     pub seeds: u32,
     /// Number of runs to train in parallel.
@@ -81,7 +82,7 @@ pub struct Options {
     /// Evaluate on a fifth of the training records instead of the test records, for tuning hyperparameters.
     #[arg(long)]
     pub validation: bool,
-    /// Fail unless every target is met.
+    /// Fail unless the results meet all of the benchmark's accuracy targets.
     #[arg(long)]
     pub check: bool,
 }
