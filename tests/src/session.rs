@@ -88,7 +88,7 @@ impl RawSession {
         }
     }
 
-    /// Sends a frame, valid or not; false if the session is over.
+    /// Sends a frame, which need not be valid. Returns false if the session has ended.
     pub fn send(&self, frame: impl Into<NodeFrame>) -> bool {
         self.runtime.block_on(self.frames.send(frame.into())).is_ok()
     }

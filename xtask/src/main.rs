@@ -51,7 +51,7 @@ enum Task {
     Package(package::PackageArgs),
     /// Build the documentation site in target/site and check its links.
     Docs(docs::DocsArgs),
-    /// Set up, then run format, lints, build, every test and the documentation build.
+    /// Run `setup`, then check formatting, lint, build, run the tests and build the documentation.
     Test(check::TestArgs),
     /// Check released models and base checkpoints against Hugging Face's transformers (downloads several gigabytes).
     CheckHf,

@@ -92,7 +92,7 @@ mod tests {
     assert_eq!(searched_phrases(source), [(1, "cancelled by "), (4, "cells failed")]);
 }
 
-/// The phrases that a source file searches for, with their line numbers, up to its module of tests.
+/// The phrases that a source file searches for, with their line numbers. The scan stops at the file's test module.
 fn searched_phrases(source: &str) -> Vec<(usize, &str)> {
     let code = (1..).zip(source.lines()).take_while(|(_, line)| !is_test_module(line));
     let mut found = Vec::new();

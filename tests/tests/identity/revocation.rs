@@ -59,7 +59,7 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     assert_eq!(try_connect(&federation.aggregator, &current_credentials), None);
 }
 
-/// Revokes a whole agency. A new token readmits it, and earlier tokens do not.
+/// Revokes a whole agency. Only a token that is issued after the revocation readmits the agency.
 fn revoke_and_readmit_east(federation: &mut Federation) {
     federation.aggregator.call(&["node", "revoke", "nobody"]).refused(&["nobody", "node list"]);
     let earlier_token = federation.aggregator.token("east");

@@ -123,7 +123,7 @@ fn agencies_answer_a_query_and_are_charged_once() {
         for (name, exact) in [("n", count), ("x", sum / count)] {
             let number = |suffix: &str| row[format!("{name}{suffix}")].as_f64().unwrap();
             let half_width = (number("_high") - number("_low")) / 2.0;
-            // A 95 % interval misses once in twenty times, so allow three times its width.
+            // A 95 % interval misses once in twenty times, so allow an error of three half-widths.
             assert!((number("") - exact).abs() < 3.0 * half_width, "{name} is {exact}: {row}");
         }
     }

@@ -15,7 +15,7 @@ const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 /// Number of unauthenticated connections, which exceeds the aggregator's handshake limit.
 const UNAUTHENTICATED_CONNECTIONS: usize = 200;
 
-/// Handshakes that may be under way from one address.
+/// Maximum number of concurrent TLS handshakes from one IP address.
 const MAX_HANDSHAKES_PER_ADDRESS: usize = 64;
 
 /// The beginning of a TLS record with a ClientHello of 512 bytes.

@@ -19,7 +19,7 @@ const CARD: &str = "title = \"Visits of the new year\"\ndescription = \"Visits o
                     contact = { name = \"Office\", email = \"data@isle.example\" }\n\
                     terms = { permission = \"GRU\" }\n";
 
-/// Gives the agency `isle` these addresses of the aggregator.
+/// Sets the aggregator URLs in the node configuration of the agency `isle`.
 fn set_aggregator_urls(federation: &mut Federation, addresses: [String; 2]) {
     let (url, list) = (format!("{:?}", federation.aggregator.url()), format!("{addresses:?}"));
     federation.node("isle").edit("node.toml", |text| text.replace(&url, &list));

@@ -42,7 +42,7 @@ fn many_jobs() {
 
     let process = federation.id(Participant::Aggregator).unwrap().to_string();
     // Samples the total of certified rounds, the current time and the aggregator's processor time. Unless `running` is
-    // set, it fails until every job has certified two rounds.
+    // set, the closure returns `Err` until every job has certified two rounds.
     let sample_progress = |running: bool| {
         let status = federation.aggregator.json(&["status"]).unwrap();
         let rounds =

@@ -41,7 +41,7 @@ pub struct DpArgs {
     /// from PyPI (several gigabytes).
     #[arg(long)]
     peers: bool,
-    /// Fewer samples and repeats.
+    /// Shorten the benchmark by using fewer samples and repetitions.
     #[arg(long)]
     quick: bool,
 }

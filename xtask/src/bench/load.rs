@@ -18,10 +18,10 @@ pub struct LoadArgs {
     /// Number of idle sessions.
     #[arg(long, default_value_t = 500, value_name = "N")]
     idle: u32,
-    /// Seconds for which the sessions stay open.
+    /// Seconds for which the idle sessions stay open.
     #[arg(long, default_value_t = 30, value_name = "S")]
     hold: u32,
-    /// Number of agencies in the round; 0 skips the round.
+    /// Number of agencies in the measured secure aggregation round. With 0, no round is run.
     #[arg(long, default_value_t = 100, value_name = "N")]
     agencies: u32,
     /// Number of model parameters in the round.

@@ -31,7 +31,7 @@ pub struct TrainArgs {
     /// Number of timed steps per measurement.
     #[arg(long, value_name = "N", default_value_t = 7, value_parser = clap::value_parser!(u32).range(3..=100))]
     repeats: u32,
-    /// Only this decoder: 1m or 25m.
+    /// Measure only this decoder model: `1m` or `25m`, named by parameter count in millions.
     #[arg(long, value_name = "MODEL", value_parser = MODELS)]
     model: Option<String>,
 }

@@ -29,7 +29,7 @@ pub struct Federation {
     turn: usize,
     /// The object store, if the aggregator is a cluster.
     objects: Option<ObjectStore>,
-    /// When the object store's outage ends, while it has one.
+    /// The time at which the current object store outage ends; `None` if there is no outage.
     outage_ends: Option<Instant>,
 }
 

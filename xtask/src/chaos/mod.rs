@@ -35,15 +35,16 @@ const OUTPUT_ENTRIES: [&str; 3] = ["federation", "logs", "summary.json"];
 /// Options of `cargo xtask chaos`.
 #[derive(Debug, Args)]
 pub struct ChaosArgs {
-    /// Number of processes to kill.
+    /// Total number of process kills. Each killed process is restarted, and may be killed again.
     #[arg(long, value_name = "N", default_value_t = 200)]
     pub kills: u32,
-    /// Number of aggregator processes. Several share one PostgreSQL database, and the process that runs a job is also
-    /// suspended or kept down until another takes over. They also share an S3 bucket that fails occasionally (a folder
-    /// if SeaweedFS is not installed).
+    /// Number of aggregator processes. If N is above 1, they share a PostgreSQL database and an object store (an S3
+    /// bucket, or a folder if SeaweedFS is not installed). Two more faults are then injected: outages of the object
+    /// store, and takeovers, in which the process that runs a job stays suspended or killed until another process takes
+    /// over the job.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=8))]
     pub aggregators: u8,
-    /// Seed for the targets and times of kills. Exact timing also depends on the machine.
+    /// Seed that determines which processes are killed, and when. Exact timing also depends on the machine.
     #[arg(long, value_name = "S", default_value_t = 1)]
     pub seed: u64,
     /// Training rounds of each job.

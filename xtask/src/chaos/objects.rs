@@ -105,7 +105,8 @@ fn start_relay(server: SocketAddr, outage: &Arc<Mutex<Option<Outage>>>) -> Resul
     Ok(address)
 }
 
-/// Copies one direction of a connection. An outage may cut a request, or the response to one that was executed.
+/// Copies one direction of a connection. An outage may cut a request, or the response to a request that the store has
+/// already executed.
 fn copy(mut from: &TcpStream, mut to: &TcpStream, outage: &Mutex<Option<Outage>>) {
     let current = || *outage.lock().unwrap_or_else(PoisonError::into_inner);
     let _ = to.set_nodelay(true);

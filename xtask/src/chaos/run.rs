@@ -23,8 +23,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum difference of a parameter from the model of the job that ran without faults, allowing for noise and
 /// dropouts. A wrong mask makes the sum uniformly random, which gives differences in the thousands.
 const MAX_MODEL_DISTANCE: f64 = 20.0;
-/// Maximum time between two kills, and before a restart, in milliseconds.
+/// Maximum time between two injected faults, in milliseconds.
 const MAX_KILL_INTERVAL_MS: u64 = 700;
+/// Maximum time from a kill to the restart, in milliseconds.
 const MAX_RESTART_DELAY_MS: u64 = 500;
 /// Number of concurrent jobs, equal to a node's default limit.
 const CONCURRENT_JOBS: usize = 2;

@@ -15,7 +15,8 @@ pub struct Summary {
     /// Number of times that all processes were killed at once.
     pub kills_of_all_at_once: u32,
     /// Duration of each forced takeover, in which another aggregator process takes over a job. The process that ran the
-    /// job is suspended in the first takeover, killed in the second, and so on. Takeovers do not count towards `kills`.
+    /// job is suspended in odd-numbered takeovers (counting from 1) and killed in even-numbered ones. Takeovers do not
+    /// count towards `kills`.
     pub takeover_seconds: Vec<f64>,
     /// Where models and sums were kept: `bucket`, `folder` or `database`.
     pub object_store: &'static str,
@@ -29,7 +30,8 @@ pub struct Summary {
     pub rounds: u64,
     /// Attempts charged to agencies in the disturbed jobs.
     pub attempts: u64,
-    /// Jobs whose evidence does not verify, or whose model is far from the undisturbed one.
+    /// Number of jobs whose evidence does not verify, or whose model is far from that of the job that ran without
+    /// faults.
     pub wrong_sums: u32,
     /// Certified rounds that are missing from the job log, and rounds that a failed job did not reach.
     pub lost_rounds: u64,

@@ -16,7 +16,8 @@ const DEFAULT_BASES: [&str; 2] = ["origin/main", "main"];
 pub(super) struct Changes {
     /// The revision with which the working tree is compared.
     pub(super) base: String,
-    /// Files that were added, changed or removed since the branch left the base, committed or not; relative to the root.
+    /// Files that were added, changed or removed since the merge base of `HEAD` and `base`, including uncommitted
+    /// changes. Paths are relative to the repository's root.
     pub(super) files: Vec<PathBuf>,
 }
 

@@ -33,10 +33,11 @@ pub struct TestArgs {
     /// audit, and the comparison with opendp's samplers.
     #[arg(long, conflicts_with = "no_torch")]
     all: bool,
-    /// Only format, lints, and the tests of the crates that have changed and of their dependants.
+    /// Run only the formatting check, the lints, and the tests of changed crates and of the crates that depend on them.
     #[arg(long, conflicts_with = "all")]
     quick: bool,
-    /// With --quick, the revision to compare with [default: origin/main, or else main].
+    /// With --quick, the git revision against which changes are detected [default: origin/main if it exists, otherwise
+    /// main].
     #[arg(long, requires = "quick", value_name = "REVISION")]
     base: Option<String>,
 }

@@ -41,7 +41,7 @@ Ten agencies are going to train one model on this machine, with real processes a
 /// Options of `cargo xtask demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// Trainer to use. The demo's trees need no libtorch with either choice.
+    /// Trainer to use. The demo trains boosted trees, so neither choice needs libtorch.
     #[arg(long, value_enum, default_value_t = Trainer::Auto)]
     pub trainer: Trainer,
     /// Folder for the results, relative to the repository. It must be new, empty, or from an earlier demo.
@@ -50,7 +50,7 @@ pub struct DemoArgs {
     /// Number of training rounds, to shorten the demo.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub rounds: Option<u32>,
-    /// Take only the largest N agencies.
+    /// Use only the N agencies with the most records.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(3..=10))]
     pub agencies: Option<u16>,
     /// Build profile of the binaries.
@@ -59,13 +59,14 @@ pub struct DemoArgs {
     /// Use the programs of this folder instead of building them.
     #[arg(long, value_name = "DIR", conflicts_with = "profile")]
     pub binaries: Option<PathBuf>,
-    /// Do not kill and restart a node in the middle.
+    /// Do not kill and restart a node during training.
     #[arg(long)]
     pub no_kill: bool,
     /// Keep the data directories (keys, databases) of the aggregator and the nodes afterwards.
     #[arg(long)]
     pub keep: bool,
-    /// Leave a small federation running at the end, and open its web pages in a browser, until Ctrl-C.
+    /// After the demo, run a small federation and open its web interfaces in a browser. The federation runs until you
+    /// press Ctrl-C.
     #[arg(long)]
     pub open: bool,
 }

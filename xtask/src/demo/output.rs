@@ -14,8 +14,8 @@ const MARKER: &str = ".tributary-demo";
 pub struct Output(PathBuf);
 
 impl Output {
-    /// Creates the folder, or empties one of an earlier demo. Any other folder with something in
-    /// it is left alone and refused.
+    /// Creates the folder, or empties it if an earlier demo created it. Any other non-empty folder causes an error and
+    /// is left unchanged.
     pub fn prepare(root: &Path) -> Result<Self> {
         let has_entries = || fs::read_dir(root).map(|mut entries| entries.next().is_some());
         if root.exists()

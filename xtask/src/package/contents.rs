@@ -7,7 +7,7 @@ pub struct Package {
     pub name: &'static str,
     /// Its `control` file below `deploy/debian`.
     pub control: &'static str,
-    /// Its programs, each with manual pages and completions.
+    /// The package's programs, each installed with manual pages and completions.
     pub programs: &'static [&'static str],
     /// Whether the package includes the program `tributary-trainer`, provided that this program was built.
     pub trainer: bool,

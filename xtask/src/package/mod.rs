@@ -21,13 +21,13 @@ use crate::support::ui;
 /// Options of `cargo xtask package`.
 #[derive(Debug, Args)]
 pub struct PackageArgs {
-    /// Build only the Python wheel, unless --deb is given, too.
+    /// Build the Python wheel. Without --wheel, --deb or --fips, both the wheel and the Debian packages are built.
     #[arg(long)]
     wheel: bool,
-    /// Build only the Debian packages, unless --wheel is given, too.
+    /// Build the Debian packages. The wheel is then built only if --wheel is also given.
     #[arg(long)]
     deb: bool,
-    /// Debian packages whose programs use the FIPS module of AWS-LC. Needs cmake, Go and Perl.
+    /// Build Debian packages whose programs use the FIPS module of AWS-LC. Needs cmake, Go and Perl.
     #[arg(long, conflicts_with = "wheel")]
     fips: bool,
     /// Build profile of the programs; `dev` is only for testing the packaging.

@@ -1,7 +1,7 @@
 //! Selects the libtorch installation and maintains the repository's symbolic link to it.
 //!
-//! A libtorch that the user names in `LIBTORCH`, or has named before, always wins; otherwise
-//! one is made in the user's cache (see [`assemble`]).
+//! A libtorch that the user names in `LIBTORCH`, or named there at an earlier set-up, takes precedence. Otherwise
+//! libtorch is assembled in the user's cache (see [`assemble`]).
 
 use std::env;
 use std::fs;
@@ -120,7 +120,7 @@ fn is_usable(path: &Path) -> bool {
     path.join("include").is_dir() && libraries.iter().any(has_library)
 }
 
-/// Points `link` at `target`; replaces an older link, never a real folder.
+/// Makes `link` a symbolic link to `target`. An existing link is replaced, but a real folder is not.
 fn link(link: &Path, target: &Path) -> Result<()> {
     if fs::read_link(link).is_ok_and(|old| old == target) {
         return Ok(());

@@ -1,7 +1,7 @@
 //! `cargo xtask setup`: checks the prerequisites, then fetches libtorch and the data.
 //!
-//! Both come through pip, so that an agency's internal package mirror serves them and no other
-//! download site is needed. Running it again does nothing that is already done.
+//! Both come through pip, so that an agency's internal package mirror serves them and no other download site is needed.
+//! Running the command again skips the steps that are complete.
 
 pub mod apt;
 mod assemble;
@@ -45,13 +45,13 @@ impl SetupArgs {
 /// The components that the set-up fetches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Plan {
-    /// libtorch, for the program that trains language models and networks over images.
+    /// libtorch, for the program that trains language models and image networks.
     pub libtorch: bool,
     /// The flights data.
     pub data: bool,
 }
 
-/// Sets up. Prerequisites are checked before anything is fetched.
+/// Runs the set-up. Prerequisites are checked before anything is fetched.
 pub fn run(repo: &Repo, plan: &Plan) -> Result<()> {
     ui::heading("Set-up");
     let libtorch = if plan.libtorch { Some(libtorch::find(repo)?) } else { None };

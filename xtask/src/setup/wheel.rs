@@ -13,9 +13,10 @@ use crate::support::interrupt;
 /// Files to extract, and their destination below the output folder.
 #[derive(Debug, Clone, Copy)]
 pub enum WheelEntry {
-    /// One file: name in the archive, name in the output.
+    /// One file. The fields are its path in the archive and its path in the output folder.
     File(&'static str, &'static str),
-    /// Everything below a folder: prefix in the archive (with `/`), folder in the output.
+    /// All files below a folder. The fields are the folder's path in the archive (ending in `/`) and its path in the
+    /// output folder.
     Tree(&'static str, &'static str),
 }
 

@@ -40,7 +40,8 @@ pub struct SecaggArgs {
     /// Run fewer and smaller measurements (cells).
     #[arg(long)]
     quick: bool,
-    /// Run only these cells, such as `10x1e6`, and their Flower counterparts. An unknown name lists all cells.
+    /// Run only these cells, separated by commas, such as `10x1e6` (10 nodes, 1e6 parameters). With --peers, their
+    /// Flower counterparts also run. An unknown name causes an error that lists the valid names.
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     cells: Vec<String>,
     /// Number of timed rounds per cell, overriding each cell's default.
