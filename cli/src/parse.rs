@@ -15,7 +15,8 @@ use crate::{query, spelling};
 /// The action that a command line requests.
 #[derive(Debug)]
 pub enum Invocation {
-    /// A command of a program, with its arguments as that program's own parser would return them.
+    /// A command of `simulate`, `aggregator` or `agency-node`, with its arguments as that program's own parser would
+    /// return them.
     Command(Program, ArgMatches),
     /// The completion script for a shell.
     Completions(Shell),

@@ -7,7 +7,7 @@ use clap::{ArgMatches, Command};
 
 use self::Program::{Aggregator, Node, Simulator};
 
-/// Commands that every program has for itself, and that `tributary` replaces with its own.
+/// Commands that each of the three programs defines separately, and that `tributary` replaces with its own.
 pub(crate) const SHELL_SUPPORT: [&str; 2] = ["completions", "man"];
 
 /// A program whose commands `tributary` offers.

@@ -107,7 +107,7 @@ pub trait Request: Sync {
         true
     }
 
-    /// Returns a report if the request needs no dataset at all, after writing its files.
+    /// If the request needs no dataset, writes the request's output files and returns its report.
     ///
     /// # Errors
     /// If a file cannot be read or written.
@@ -115,7 +115,7 @@ pub trait Request: Sync {
         Ok(None)
     }
 
-    /// Returns a report if the request needs no round at all, after writing its files.
+    /// If the request needs no aggregation round, writes the request's output files and returns its report.
     ///
     /// # Errors
     /// If the schema does not suit the request, or a file cannot be written.

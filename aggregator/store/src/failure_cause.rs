@@ -5,7 +5,7 @@
 pub enum FailureCause {
     /// The disk is full.
     Full,
-    /// The folder cannot be written to: a read-only file system, or permissions.
+    /// The folder cannot be written to, because the file system is read-only or write permission is missing.
     ReadOnly,
     /// An input/output error occurred on the underlying storage.
     Io,

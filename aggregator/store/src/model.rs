@@ -57,7 +57,7 @@ pub struct NewCertificate {
     pub key: [u8; 32],
     /// Fingerprint of the issuing certificate authority, or `foreign` for an agency's own authority.
     pub issuer: String,
-    /// Serial number of the certificate that authenticated this certificate's renewal request.
+    /// Serial number of the certificate that this one renews, which authenticated the renewal request.
     pub renewed_from: Option<String>,
     /// Expiry time, in Unix seconds.
     pub ends_at: i64,

@@ -36,7 +36,7 @@ pub struct StoredAnswer {
     pub until: i64,
     /// Time of the answer, in Unix seconds.
     pub at: i64,
-    /// The data steward's message to the requester with a refusal, or empty.
+    /// The message for the requester that the data steward attached to a refusal; empty if there is none.
     pub message: String,
 }
 

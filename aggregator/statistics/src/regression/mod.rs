@@ -23,19 +23,21 @@ pub struct RegressArgs {
     /// The model in R's notation, such as "rich ~ age + sex + age:sex" or "Surv(time, event) ~ C(stage, ref=2)".
     #[arg(value_name = "FORMULA")]
     formula: String,
-    /// The table, or the dataset's name in the catalogue.
+    /// The dataset's name in the catalogue or, for local files, the TABLE in DATADIR/AGENCY/TABLE.csv.
     #[arg(value_name = "TABLE")]
     table: String,
-    /// The kind of model [default: cox for Surv(time, event), otherwise linear].
+    /// The kind of model [default: cox if the formula's left side is Surv(time, event), otherwise linear].
     #[arg(long, value_enum)]
     family: Option<FamilyOption>,
-    /// The column with each row's time or population at risk, for a Poisson model.
+    /// The column with each row's time at risk or population at risk. Its logarithm is the model's offset. Requires
+    /// --family poisson.
     #[arg(long, value_name = "COLUMN")]
     exposure: Option<String>,
     /// A column of survey weights.
     #[arg(long, value_name = "COLUMN")]
     weight: Option<String>,
-    /// Add an indicator term for every agency but the first. Each agency's policy must allow `agency_effects`.
+    /// Add an indicator term for every agency except the reference, which is the first in the job's list of agencies.
+    /// Each agency's policy must set `agency_effects = true`.
     #[arg(long)]
     agency_effects: bool,
 }

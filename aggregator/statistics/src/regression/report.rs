@@ -112,7 +112,8 @@ pub(super) fn to_csv(columns: &[&str], objects: &[Value]) -> Vec<Vec<String>> {
 fn fitted_terms(fit: &Fit) -> Vec<Term<'_>> {
     let terms = fit.terms.iter().enumerate().map(|(index, term)| {
         let std_error = fit.covariance[(index, index)].max(0.0).sqrt();
-        // The reasons are values in the JSON and CSV output, so their wording is fixed. "It" is the term.
+        // The reasons are values in the JSON and CSV output, so their wording is fixed. The word "it" in a reason
+        // refers to the model term.
         let result = match term.withheld {
             None if term.value.is_finite() && std_error.is_finite() => Ok((term.value, std_error)),
             Some(Withheld::NoiseDominates) => {

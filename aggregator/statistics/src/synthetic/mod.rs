@@ -40,27 +40,30 @@ pub struct SynthesizeArgs {
     /// The folder in which to write AGENCY/TABLE.csv, a README and the measurement (the noisy counts).
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Draw independent values within the bounds in the dataset cards. This reads no record and spends no privacy
-    /// budget.
+    /// Draw each column independently and uniformly from the values that the dataset cards allow. This reads no record
+    /// and spends no privacy budget.
     #[arg(long, conflicts_with_all = ["target", "from_measurement"])]
     pub from_cards: bool,
     /// Generate rows from the TABLE.measurement.json of an earlier run. This contacts no agency and spends no privacy
     /// budget.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["target", "columns"])]
     pub from_measurement: Option<PathBuf>,
-    /// The columns to include [default: all]. Fewer columns have less noise.
+    /// The columns to include [default: all]. With fewer columns, the measured counts have less noise.
     #[arg(long, value_name = "A,B,...", value_delimiter = ',')]
     pub columns: Vec<String>,
     /// The column that models will predict. Its relations to the other columns are measured more accurately.
     #[arg(long, value_name = "COLUMN")]
     pub target: Option<String>,
-    /// The number of rows of all agencies together [default: about as many as the real table has].
+    /// The total number of synthetic rows, which are divided among the agencies [default: about as many as the
+    /// agencies' real tables have in total].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_ROWS)))]
     pub rows: Option<u32>,
-    /// The seed for drawing the rows. Another seed gives other rows from the same measurement [default: --seed, or 0].
+    /// The seed for drawing the rows. Another seed gives other rows from the same measurement [default: the value of
+    /// --seed if given, otherwise 0].
     #[arg(long, value_name = "N")]
     pub row_seed: Option<u64>,
-    /// Overwrite files that this command did not write, or that were changed since.
+    /// Overwrite files in the --out folder even if this command did not write them, or if they were changed after it
+    /// wrote them.
     #[arg(long)]
     pub force: bool,
 }

@@ -16,7 +16,7 @@ pub(super) const MAX_ROWS: u32 = 10_000_000;
 /// Maximum number of cells (rows times columns), because each agency's file is built in memory.
 const MAX_CELLS: usize = 200_000_000;
 
-/// Returns the number of rows to write: the requested one, or else the default within the limits.
+/// Returns the number of rows to write: the requested number, or else the default number clamped to the size limits.
 pub(super) fn row_count(
     requested: Option<u32>,
     default_rows: f64,

@@ -24,7 +24,7 @@ pub(super) enum Value {
 /// Turns row numbers into rows.
 pub(super) struct Sampler<'a> {
     columns: Vec<ColumnSampler<'a>>,
-    /// The classes in random order, so that a table with few rows has a random choice of them.
+    /// The classes in random order, so that a table with few rows uses a random subset of the classes.
     classes: Vec<u32>,
 }
 

@@ -147,7 +147,8 @@ impl Store {
         Ok(result.rows_affected() == 1)
     }
 
-    /// Returns the certificate expiry (Unix seconds) that a code's token allows, or `None` for any other token.
+    /// Returns the certificate expiry (Unix seconds) for an enrolment token that was issued for a device code, or
+    /// `None` for any other token.
     pub async fn code_certificate_expiry(
         &self,
         token_hash: &[u8; 32],

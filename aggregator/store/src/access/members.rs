@@ -25,8 +25,8 @@ impl Store {
         Ok(())
     }
 
-    /// Returns the members that have an unused token, ordered by name, each with the latest expiry in Unix seconds.
-    /// Expired tokens are included.
+    /// Returns the members that have an unused token, ordered by name, each with the latest expiry of those tokens in
+    /// Unix seconds. Expired tokens are included.
     pub async fn open_invitations(&self) -> Result<Vec<(String, i64)>, StoreError> {
         let select = "SELECT agency, max(expires_at) FROM token WHERE used_at IS NULL GROUP BY agency ORDER BY agency";
         map_rows(&query(select).fetch_all(&self.pool).await?, |(member, expires_at)| {

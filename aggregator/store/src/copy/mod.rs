@@ -264,7 +264,8 @@ impl CopyEndpoint {
         Ok(endpoint)
     }
 
-    /// Binds the target to this federation, unless the copied rows belong to another.
+    /// Records in the target database that it belongs to the federation with this signing key. Fails if the copied rows
+    /// belong to another federation.
     async fn claim(&mut self, signing_key: &[u8; 32], source: &Store) -> Result<(), StoreError> {
         let claim = "INSERT INTO federation (one, signing_key) VALUES (1, $1)
              ON CONFLICT (one) DO UPDATE SET one = 1 WHERE federation.signing_key = $1";

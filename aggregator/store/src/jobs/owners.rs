@@ -13,7 +13,8 @@ use crate::sql::{Query, map_rows, query, query_scalar};
 /// A process of the aggregator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Process {
-    /// The process's cluster address, or else its host and data directory. It is stable across restarts.
+    /// The process's name: `cluster.address` if configured, and otherwise `HOST:DATA_DIR`. It is stable across
+    /// restarts.
     pub name: String,
     /// An identifier that changes with each start.
     pub run_id: i64,

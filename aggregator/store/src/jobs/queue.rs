@@ -56,7 +56,7 @@ impl Store {
         )
     }
 
-    /// Holds or resumes a waiting job. Returns false if no such job waits.
+    /// Puts a waiting job on hold, or releases the hold. Returns false if no waiting job has this identifier.
     pub async fn hold(&self, job: &str, held: bool) -> Result<bool, StoreError> {
         let result = query(
             "INSERT INTO arrangement (job, held)

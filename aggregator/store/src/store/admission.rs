@@ -73,7 +73,7 @@ impl Store {
         }
     }
 
-    /// Clears the moved mark, closes the store, and returns the former destination.
+    /// Clears the moved mark, closes the store, and returns the destination that the mark recorded.
     pub(super) async fn unmark_moved(
         self,
         expected: ExpectedFederation<'_>,

@@ -30,13 +30,14 @@ const MAX_CONCURRENT_CONNECTS: usize = 32;
 /// Heartbeat interval, equal to a node's default.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
-/// Measures the cost of idle sessions at a real aggregator.
+/// Measures the memory and processor time that a real aggregator needs for idle node sessions.
 #[derive(Debug, Parser)]
 struct Args {
     /// Number of sessions.
     #[arg(long, default_value_t = 500)]
     nodes: usize,
-    /// Number of aggregator processes. They share one PostgreSQL database and divide the sessions; results are summed.
+    /// Number of aggregator processes. They share one PostgreSQL database and each serves a part of the sessions. Their
+    /// resource usage is reported as a total.
     #[arg(long, default_value_t = 1)]
     aggregators: usize,
     /// Seconds for which the sessions stay open.

@@ -12,7 +12,7 @@ use tributary_secagg::{
     Thresholds, hash,
 };
 
-/// Minimum number of survivors, if the cohort is at least that large.
+/// Minimum number of survivors. In a smaller cohort, all nodes must survive.
 pub const MIN_SURVIVORS: u16 = 5;
 
 /// The number of nodes and the shape of their vectors.

@@ -27,13 +27,13 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Benchmark {
-    /// Time every masking kernel that this CPU supports, then one node's computation.
+    /// Time every masking kernel that this CPU supports, then run the `node` benchmark.
     Kernel(kernel::KernelArgs),
-    /// One node's computation on one thread: quantise, mask, hash.
+    /// Time how long one node takes to quantise, mask and hash its vector on one thread.
     Node(node_compute::NodeArgs),
-    /// Rounds of real processes over mutual TLS on the loopback interface.
+    /// Time rounds between an aggregator process and one process per node, over mutual TLS on the loopback interface.
     Round(round::Plan),
-    /// Rounds of many nodes inside this process, without a network.
+    /// Time a round with many nodes inside this process, without a network.
     Virtual(virtual_round::VirtualArgs),
     /// Internal: a node process that `round` starts.
     #[command(hide = true)]

@@ -29,8 +29,8 @@ use crate::failure_cause::FailureCause;
 /// A bucket's connection settings.
 #[derive(Debug)]
 pub struct BucketAccess {
-    /// The endpoint: `https://HOST:PORT`, or `http://` for a loopback address. `None` selects Amazon's endpoint for the
-    /// region.
+    /// The endpoint, as `https://HOST:PORT`. `http://HOST:PORT` is allowed only if `HOST` is a loopback address. `None`
+    /// selects Amazon's endpoint for the region.
     pub endpoint: Option<String>,
     /// The region.
     pub region: String,

@@ -29,7 +29,7 @@ pub struct WebIdentity {
     pub endpoint: String,
     /// The Amazon Resource Name of the IAM role.
     pub role_arn: String,
-    /// The name under which the cloud's logs show this process.
+    /// The role session name, which identifies this process in the cloud provider's logs.
     pub session_name: String,
     /// A file with the OpenID Connect token. The platform, such as Kubernetes, rewrites the file before the token
     /// expires.

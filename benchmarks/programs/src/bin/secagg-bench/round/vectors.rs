@@ -29,7 +29,7 @@ pub struct Arithmetic {
     nodes: u16,
     clamp: i64,
     scale: f64,
-    /// Factor that converts an integer of the sum to the mean.
+    /// Factor that converts one lane of the sum to the mean of that parameter over the nodes.
     factor: f64,
 }
 
