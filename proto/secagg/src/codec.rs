@@ -100,8 +100,8 @@ impl Writer {
         self.raw(&value.to_le_bytes());
     }
 
-    /// Writes the number of entries of a list. A list has about one entry per roster member at most, so 16 bits always
-    /// suffice; a larger count saturates and is then refused by every reader.
+    /// Writes the number of entries of a list. No list is much longer than the roster, so 16 bits always suffice. A
+    /// larger count is written as `u16::MAX`, which every reader rejects.
     pub(crate) fn count(&mut self, count: usize) {
         self.u16(u16::try_from(count).unwrap_or(u16::MAX));
     }
@@ -185,7 +185,8 @@ impl<'a> Reader<'a> {
         Ok(list)
     }
 
-    /// Reads the packed lanes of a chunk. The caller must check their number against the round's shape.
+    /// Reads the packed lanes of a chunk. The caller must check the number of bytes against the round's vector length
+    /// and lane width.
     pub(crate) fn chunk(&mut self) -> Result<&'a [u8], DecodeError> {
         let length = self.u32()? as usize;
         if length > CHUNK_LANES * 4 {

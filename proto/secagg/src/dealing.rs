@@ -137,14 +137,14 @@ pub(crate) fn deal(
     Ok(holders.iter().map(|(holder, _)| *holder).zip(pairs).collect())
 }
 
-/// The holders of `dealer`'s shares within `cohort`, ascending, with their slots: holders and slots are derived from
-/// the communication graph and are never sent.
+/// Returns the holders of `dealer`'s shares within `cohort` and their slots, sorted by node index. Both are derived
+/// from the communication graph, not taken from a message.
 pub(crate) fn holders(graph: &Graph, dealer: NodeIndex, cohort: &NodeSet) -> Vec<(NodeIndex, u8)> {
     let holders = graph.holders(dealer).intersection(cohort);
     holders.iter().filter_map(|holder| Some((holder, graph.slot(dealer, holder)?))).collect()
 }
 
-/// Hash by which a share of a self seed is recognised when it is revealed.
+/// Returns the hash against which a revealed share of a self seed is verified.
 pub(crate) fn self_share_hash(
     ctx: &Digest,
     from: NodeIndex,
@@ -154,7 +154,7 @@ pub(crate) fn self_share_hash(
     hash("self share", &[&ctx.0, &from.to_bytes(), &to.to_bytes(), share])
 }
 
-/// Hash by which a share of an escrow seed is recognised when it is revealed.
+/// Returns the hash against which a revealed share of an escrow seed is verified.
 pub(crate) fn escrow_share_hash(
     ctx: &Digest,
     from: NodeIndex,

@@ -23,7 +23,7 @@ use crate::shamir::Interpolation;
 /// aggregator rebuts this by presenting both commits as the dealer's [`Evidence::Equivocation`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Evidence {
-    /// Two different messages of one kind in one context by one party.
+    /// One party signed two different messages of the same kind under the same context hash.
     Equivocation {
         /// The first message.
         first: Vec<u8>,
@@ -40,7 +40,7 @@ pub enum Evidence {
         /// The holder's `UnmaskShares`.
         shares: Vec<u8>,
     },
-    /// A node revealed a share of its own seed that differs from the one it committed to.
+    /// A node revealed a share of its own seed, and the share does not match the hash in the node's commit.
     BadOwnShare {
         /// The dealer's `RoundCommit`.
         commit: Vec<u8>,

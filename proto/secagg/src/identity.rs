@@ -26,8 +26,8 @@ impl VerifyingKey {
             .map_err(|_| IdentityError::BadSignature)
     }
 
-    /// A short name for people to compare over the telephone: eight groups of
-    /// four hexadecimal digits of the key's hash.
+    /// Returns the fingerprint, which is short enough to compare by phone: eight groups of four hexadecimal digits of
+    /// the key's hash.
     #[must_use]
     pub fn fingerprint(&self) -> String {
         let digest = hash("key fingerprint", &[&self.0]).0;
@@ -65,7 +65,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Draws a new identity from the cryptographic library's own generator.
+    /// Generates a new key pair with the cryptographic library's random number generator.
     ///
     /// # Errors
     /// [`IdentityError::Library`] if the system gives no randomness.
@@ -73,8 +73,8 @@ impl Identity {
         Self::from_key_pair(Ed25519KeyPair::generate().map_err(|_| IdentityError::Library)?)
     }
 
-    /// The identity of a 32-byte RFC 8032 seed, for keys that are derived or
-    /// restored from elsewhere. The seed must be secret and uniformly random.
+    /// Derives the key pair from a 32-byte RFC 8032 seed, for keys that are derived or restored from elsewhere. The
+    /// seed must be secret and uniformly random.
     ///
     /// # Errors
     /// [`IdentityError::Library`] if the library refuses the seed.

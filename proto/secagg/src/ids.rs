@@ -128,7 +128,7 @@ impl NodeSet {
         self.roster
     }
 
-    /// Whether every node of `self` is in `other`, both over the same roster.
+    /// Whether both sets have the same roster size and every node of `self` is in `other`.
     #[must_use]
     pub fn is_subset(&self, other: &Self) -> bool {
         self.roster == other.roster && self.bits.iter().zip(&other.bits).all(|(a, b)| a & !b == 0)

@@ -12,7 +12,7 @@ use zeroize::{DefaultIsZeroes, Zeroize};
 use crate::CHUNK_LANES;
 use crate::packing;
 
-/// Bits of a lane, 1 to 32: the ring of a round is the integers modulo `2^bits`.
+/// The width of a lane in bits, 1 to 32. A round's vector arithmetic is modulo `2^bits`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LaneBits(u8);
 
@@ -117,7 +117,7 @@ impl Lanes {
         Some(lanes)
     }
 
-    /// The packed bytes of a chunk of [`CHUNK_LANES`] lanes; empty past the end.
+    /// Packs chunk `index`, which has up to [`CHUNK_LANES`] lanes. Returns no bytes if the vector has no such chunk.
     pub(crate) fn pack_chunk(&self, bits: LaneBits, index: usize) -> Vec<u8> {
         self.pack_range(bits, chunk_range(self.len(), index))
     }

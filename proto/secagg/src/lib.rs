@@ -71,6 +71,5 @@ pub use vector::{Shape, VectorKind, vector_root};
 /// Version of the protocol and of its byte format. It is included in every frame and covered by every signature.
 pub const PROTOCOL_VERSION: u16 = 3;
 
-/// Lanes in one `MaskedChunk` or `SumChunk` (the last one of a vector may
-/// be shorter).
+/// Number of lanes in one `MaskedChunk` or `SumChunk`. The last chunk of a vector may have fewer.
 pub const CHUNK_LANES: usize = 65_536;

@@ -38,7 +38,7 @@ impl Word for u32 {
     }
 }
 
-/// Calls a function of two arguments with the width as a constant.
+/// Calls a two-argument function, passing the run-time lane width `$bits` as its const generic parameter.
 macro_rules! for_width {
     ($bits:expr, $function:ident, $word:ty, $first:expr, $second:expr; $($width:literal)*) => {
         match $bits.bits() {
@@ -48,7 +48,7 @@ macro_rules! for_width {
     };
 }
 
-/// The packed bytes of `words`, little-endian, unused bits zero.
+/// Packs `words` in little-endian order. Unused bits of the last byte are zero.
 pub(crate) fn pack<W: Word>(bits: LaneBits, words: &[W]) -> Vec<u8> {
     pack_with_prefix(&[], bits, words)
 }

@@ -20,7 +20,7 @@ pub enum ShamirError {
         /// Slots given.
         slots: usize,
     },
-    /// Slot zero, which would be the secret itself, or a slot named twice.
+    /// A slot is repeated or is zero. The share at slot zero would be the secret itself.
     #[error("slot {slot} is zero or duplicated")]
     Slot {
         /// The refused slot.
@@ -194,7 +194,7 @@ fn gf_multiply(a: u8, b: u8) -> u8 {
     product
 }
 
-/// Inverse of a public scalar, as its 254th power; zero for zero.
+/// Computes the inverse of a public scalar as its 254th power. Returns zero if the scalar is zero.
 fn inverse(a: u8) -> u8 {
     let (mut result, mut power) = (1u8, a);
     for _ in 0..7 {

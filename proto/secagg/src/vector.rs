@@ -21,8 +21,8 @@ pub struct Shape {
     pub bits: LaneBits,
 }
 
-/// Root of a whole vector: the hash over `kind`, the attempt's context hash `ctx`, the vector's length and lane width,
-/// and the hashes of the vector's chunks of [`crate::CHUNK_LANES`] packed lanes.
+/// Computes the root hash of a whole vector: the hash over `kind`, the attempt's context hash `ctx`, the vector's
+/// length and lane width, and the hashes of the vector's chunks of [`crate::CHUNK_LANES`] packed lanes.
 #[must_use]
 pub fn vector_root(kind: VectorKind, ctx: &Digest, bits: LaneBits, lanes: &Lanes) -> Digest {
     let chunks = 0..chunk_count(lanes.len());
@@ -54,7 +54,7 @@ impl ChunkStream {
         self.hashes.get(position) == Some(&chunk_hash(self.kind, &self.ctx, position, bytes))
     }
 
-    /// Validates and records a chunk. Returns `false` for an identical repetition.
+    /// Validates and records a chunk. Returns `false` if the same chunk was already accepted at that position.
     ///
     /// # Errors
     /// A description of the sender's violation.

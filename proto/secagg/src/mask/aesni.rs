@@ -8,7 +8,7 @@ use super::group::{BLOCKS, Group};
 use super::lane::Lane;
 use super::schedule::{RoundKeys, Schedule};
 
-/// Round keys of `key`, for every kernel of this architecture.
+/// Expands `key` to the AES round keys. The VAES kernels use this function too.
 #[target_feature(enable = "aes")]
 pub(super) fn expand(key: &[u8; 32]) -> Schedule {
     Schedule::expand(key, |word| {

@@ -32,8 +32,8 @@ pub(super) fn bytes_of<L: Lane>(lanes: &mut [L]) -> &mut [u8] {
     unsafe { core::slice::from_raw_parts_mut(lanes.as_mut_ptr().cast(), length) }
 }
 
-/// Adds (or subtracts, if `MINUS`) the little-endian words of `stream` to the lanes
-/// of type `L` whose memory is `lanes`. Both have the same length.
+/// Adds (or subtracts, if `MINUS`) the little-endian words of `stream` to the lanes of type `L` whose memory is
+/// `lanes`. `stream` and `lanes` must have the same length in bytes.
 #[inline]
 pub(super) fn add_or_subtract<L: Lane, const MINUS: bool>(lanes: &mut [u8], stream: &[u8]) {
     if L::BYTES == 2 {

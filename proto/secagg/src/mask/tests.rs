@@ -54,7 +54,7 @@ fn oracle(key: &MaskKey, from: u128, length: usize) -> Vec<u8> {
     bytes.split_off(block_offset)
 }
 
-/// NIST SP 800-38A, F.5.5: the oracle's cipher and counter are the standard's.
+/// Checks the cipher and counter format that `oracle` uses against the test vector in NIST SP 800-38A, F.5.5.
 #[test]
 fn sp800_38a_ctr_aes256() {
     let unhex = |text: &str| hex::decode(text).unwrap();
@@ -110,7 +110,7 @@ fn fastest_kernel_is_selected_and_unsupported_ones_fall_back() {
     let available = Kernel::available();
     assert!(available.contains(&kernel()));
     assert_eq!(available.last(), Some(&Kernel::Portable));
-    // The detected kernel must work; otherwise a slower one would be used silently.
+    // The fastest available kernel must pass its self-test; otherwise a slower one would be used silently.
     assert_eq!(available.first(), Some(&kernel()));
     let mut expected = pseudorandom_lanes::<u32>(700);
     apply_sequentially(&[(key(1), Sign::Plus)], 5, &mut expected);

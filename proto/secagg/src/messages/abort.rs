@@ -13,7 +13,7 @@ use crate::ids::NodeSet;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum AbortReason {
-    /// Too few nodes are in the epoch (the rounds that share one key agreement).
+    /// Too few nodes are members of the key epoch (the rounds that share one key agreement).
     TooFewInEpoch = 1,
     /// Too few nodes committed to the attempt.
     TooFewCommits = 2,
@@ -31,7 +31,7 @@ pub enum AbortReason {
     TooFewAttestations = 8,
     /// The aggregator did not compute the new model state in time.
     NoState = 9,
-    /// The receiving node was too late for the phase; the round goes on without it.
+    /// The receiving node did not respond before the phase closed; the round continues without it.
     NotIncluded = 10,
     /// The receiving node broke the protocol.
     Evicted = 11,

@@ -79,8 +79,8 @@ impl Wire for RoundStart {
 }
 
 /// The shares that one node deals to one peer. The dealer signs the parcel as part of its commit, the aggregator signs
-/// it as part of the relay, and the seal authenticates it to the holder. If a parcel is invalid, the two signed
-/// messages show whether it was altered in transit (see [`crate::Evidence`]).
+/// it as part of the relay, and AES-GCM authenticates the encrypted shares to the holder. If a parcel is invalid, the
+/// two signed messages show whether it was altered in transit (see [`crate::Evidence`]).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareParcel {
     /// The dealer u.
@@ -129,7 +129,7 @@ impl ShareParcel {
 /// One peer's part of a [`RoundCommit`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitEntry {
-    /// The edge to the peer, sealed under the escrow seed; stays at the aggregator.
+    /// The edge shared with the peer, encrypted under the escrow seed. The aggregator keeps it and does not relay it.
     pub sealed_edge: [u8; 32],
     /// The parcel that is relayed to the peer.
     pub parcel: ShareParcel,
@@ -147,7 +147,7 @@ pub struct RoundCommit {
     /// Hashes of the shares that the node keeps for itself: of the self seed, then of the escrow seed. `None` in the
     /// sparse graph, where a dealer keeps no share.
     pub own_share_hashes: Option<[Digest; 2]>,
-    /// One entry per peer in the cohort, in ascending order.
+    /// One entry per peer in the cohort, sorted by the peer's node index.
     pub entries: Vec<CommitEntry>,
     /// Signature over [`super::quorum_statement`] of the context.
     pub quorum_signature: Signature,

@@ -177,7 +177,7 @@ impl Wire for EpochHellos {
 pub struct EpochReveal {
     /// Context of the epoch's set-up.
     pub context: Digest,
-    /// [`EpochHellos::roll`] of the hellos this node was shown.
+    /// [`EpochHellos::roll`] of the hellos that the aggregator sent to this node.
     pub roll: Digest,
     /// The coin.
     pub coin: [u8; 32],

@@ -10,8 +10,8 @@ use crate::identity::{Identity, Signature};
 use crate::ids::NodeSet;
 use crate::roster::Roster;
 
-/// Maximum number of epochs in a job, counted from 1. With the limit on restarts, it bounds how often an adversary can
-/// force a new random communication graph.
+/// Maximum number of epochs in a job. Epochs are numbered from 1. This limit and `MAX_RESTARTS` together bound how
+/// often an adversary can force a new random communication graph.
 pub const MAX_EPOCHS: u32 = 16;
 
 /// Maximum number of times that an epoch may restart because a node did not reveal its coin (its random contribution to

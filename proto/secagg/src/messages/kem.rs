@@ -61,7 +61,8 @@ impl KemParcel {
     }
 }
 
-/// Declares a list of parcels, with one type for node to aggregator and one for aggregator to node.
+/// Declares a message type that holds a list of parcels. It is used once for each direction between node and
+/// aggregator.
 macro_rules! parcels {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*

@@ -148,7 +148,7 @@ direction! {
         EpochKem,
         /// Key agreement is complete, except with the listed peers.
         EpochDone,
-        /// Commitments and sealed shares under one context.
+        /// The node's seed commitments and encrypted secret shares for one attempt.
         RoundCommit,
         /// The node rejects the secret shares that some peers sent it.
         Complaint,
@@ -203,7 +203,8 @@ direction! {
 }
 
 impl ServerMessage {
-    /// Returns the same frame as [`Self::encode`], without copying the chunks of an aggregator's sum.
+    /// Returns the same frame as [`Self::encode`], without copying if the message is a `SumChunk` whose buffer already
+    /// holds the frame.
     #[must_use]
     pub fn frame(&self) -> bytes::Bytes {
         let prebuilt = if let Self::SumChunk(chunk) = self { chunk.prebuilt_frame() } else { None };

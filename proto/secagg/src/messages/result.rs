@@ -121,7 +121,7 @@ pub struct ResultQc {
 }
 
 impl ResultQc {
-    /// Verifies that a quorum of distinct survivors on the roster signed exactly this statement.
+    /// Verifies that a quorum of distinct survivors on the roster signed exactly the values in this certificate.
     ///
     /// # Errors
     /// [`Fault::PeerMisbehaved`] with the certificate's defect. The fault blames the aggregator, because nodes receive

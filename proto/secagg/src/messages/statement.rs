@@ -126,8 +126,8 @@ pub fn quorum_statement(ctx: &Digest) -> Digest {
     statement(Kind::ContextQuorum, ctx, &[])
 }
 
-/// Verifies a quorum certificate: the signers are strictly ascending and all in `eligible`, their number equals the
-/// quorum size, and every signature is valid.
+/// Verifies a quorum certificate: the signers' node indices are strictly ascending and all in `eligible`, the number of
+/// signers equals the quorum size, and every signature is valid.
 ///
 /// # Errors
 /// A description of the defect, for blaming the party that presented the certificate.

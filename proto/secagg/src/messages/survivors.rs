@@ -75,7 +75,7 @@ pub struct SurvivorAck {
     pub context: Digest,
     /// Digest of the manifest.
     pub manifest: Digest,
-    /// Signature of the node over context and manifest.
+    /// Signature of the node over the context hash and the digest of the survivor manifest.
     pub signature: Signature,
     /// One tag per surviving peer, in ascending order of the peer.
     pub tags: Vec<AckTag>,

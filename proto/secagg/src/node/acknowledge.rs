@@ -13,7 +13,8 @@ use crate::ids::{NodeIndex, NodeSet};
 use crate::messages::{SignedMessage as _, SurvivorAck, SurvivorManifest, UploadTurn};
 use crate::secret::AckKey;
 
-/// Maximum number of requests for one upload. It tolerates a few broken connections and bounds wasted bandwidth.
+/// Maximum number of times that the aggregator may request the same upload. The limit tolerates a few broken
+/// connections and bounds wasted bandwidth.
 const MAX_UPLOAD_REQUESTS: u8 = 16;
 
 /// The state of a node that has released its masked vector.

@@ -34,14 +34,15 @@ impl NodeRound {
     ///
     /// This checks the aggregator's signature, the epoch number and the context. The cohort must consist of at least
     /// `u_min` members of the epoch, including this node. The aggregator's view must equal `view`, and (round, attempt)
-    /// must increase. `view` must come from this node's own manifest, state and log. The caller is responsible for
-    /// verifying the previous round certificate and enforcing the job's limits.
+    /// must be later than the last pair that this node committed to in the epoch. `view` must come from this node's own
+    /// manifest, state and log. The caller is responsible for verifying the previous round certificate and enforcing
+    /// the job's limits.
     ///
     /// On success `epoch` has moved past this attempt's ratchet step: store `epoch` **before** the returned commit is
     /// sent. On a fault `epoch` is unchanged.
     ///
-    /// `rng` draws the seeds and the coefficients of the sharing; in FIPS mode the cryptographic module's generator is
-    /// used instead.
+    /// `rng` generates the seeds and the coefficients of the Shamir polynomials; in FIPS mode the cryptographic
+    /// module's generator is used instead.
     ///
     /// # Errors
     /// [`Fault`] identifying the party and the mismatch.

@@ -41,7 +41,7 @@ impl NodeConfig {
         Self { min_survivors: survivors.max(self.roster.thresholds.u_min), ..self }
     }
 
-    /// The same configuration, masking and hashing on `threads` threads.
+    /// Sets the number of threads for masking and hashing.
     #[must_use]
     pub fn with_threads(self, threads: NonZeroUsize) -> Self {
         Self { threads, ..self }

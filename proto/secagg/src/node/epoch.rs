@@ -3,8 +3,8 @@
 //! *parcel*) to each of its peers in the resulting graph, and confirms the keys. The resulting key chains are in
 //! [`super::chains`].
 //!
-//! An epoch may start without unreachable nodes. They have no chain, so a cohort that includes them is rejected until
-//! the next epoch.
+//! An epoch may start without unreachable nodes. No key chain is shared with those nodes, so a cohort that includes any
+//! of them is rejected until the next epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -160,8 +160,7 @@ impl NodeEpochPeers {
     }
 }
 
-/// A node that has encapsulated to its peers and waits for the encapsulations to
-/// itself.
+/// A node that has sent an ML-KEM encapsulation to each peer and waits for the peers' encapsulations.
 pub struct NodeEpochKem {
     setup: EpochSetup,
     keys: EpochKeys,
@@ -170,9 +169,9 @@ pub struct NodeEpochKem {
 }
 
 impl NodeEpochKem {
-    /// Checks signatures and key confirmations and starts the chains. The epoch keys are wiped. Peers whose parcel is
-    /// missing or fails key confirmation have no chain with this node. The returned `EpochDone` lists the peers that
-    /// failed key confirmation.
+    /// Checks signatures and key confirmations and derives the first key of each key chain. The private key-agreement
+    /// keys of this epoch are wiped. Peers whose parcel is missing or fails key confirmation have no chain with this
+    /// node. The returned `EpochDone` lists the peers that failed key confirmation.
     ///
     /// # Errors
     /// [`Fault::PeerMisbehaved`] naming the aggregator if the message is invalid. If this node shares keys with too few

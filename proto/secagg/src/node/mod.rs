@@ -81,8 +81,9 @@ impl Attempt {
         owners
     }
 
-    /// Validates a node set from the aggregator. It must be a subset of `outer`, include this node, have the attempt's
-    /// minimum size, and contain at least `shamir_t` holders of this node's shares.
+    /// Validates a node set from the aggregator. It must be a subset of `outer`, include this node, have at least as
+    /// many nodes as the attempt's minimum number of survivors, and contain at least `shamir_t` holders of this node's
+    /// shares.
     fn check_set(&self, name: &str, set: &NodeSet, outer: &NodeSet) -> Result<(), Fault> {
         let refuse =
             |what: String| Err(Fault::aggregator(format!("sent a set of {name} that {what}")));

@@ -36,8 +36,7 @@ pub enum NodeOutput {
         /// Root hash of the masked vector that will be sent.
         payload_hash: Digest,
     },
-    /// The sum over the survivors. Compute the state that follows from it and
-    /// call [`NodeRound::acknowledge_result`].
+    /// The sum over the survivors. Compute the new model state from it and call [`NodeRound::acknowledge_result`].
     Opened {
         /// Sum of the survivors' vectors modulo `2^b`, where `b` is the bit width of an element.
         sum: Lanes,
@@ -55,7 +54,7 @@ pub enum NodeOutput {
 /// The phase of an attempt at a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum NodePhase {
-    /// Committed; waiting for the shares of the others.
+    /// Sent its commit; waiting for its peers' secret shares.
     Committed,
     /// Waiting for the caller to provide the vector.
     AwaitingVector,
@@ -63,7 +62,7 @@ pub enum NodePhase {
     Ready,
     /// Masked; waiting for its turn to upload.
     Masked,
-    /// Granted its upload turn; waiting until the budget charge is durable.
+    /// The aggregator has requested the upload; waiting until the budget charge is durable.
     AwaitingCharge,
     /// Uploaded; waiting for the survivor manifest.
     Uploaded,

@@ -36,7 +36,8 @@ pub enum ParameterError {
         /// Nodes on the roster.
         n: u16,
     },
-    /// A threshold below what the roster size, the corrupt nodes or the graph demand.
+    /// A threshold is below the minimum that follows from the roster size, the tolerated number of corrupt nodes or the
+    /// graph.
     #[error("{name} is {value}, it must be at least {min}: {why}")]
     TooLow {
         /// Name of the threshold.
@@ -48,7 +49,7 @@ pub enum ParameterError {
         /// The reason for the minimum.
         why: &'static str,
     },
-    /// A number of neighbours that no sparse graph has.
+    /// The sparse graph's degree (the number of neighbours per node) is odd or out of range.
     #[error(
         "degree is {degree}; in the sparse graph of {n} nodes it must be even and 2 to {max}, as \
          a node has equally many neighbours on both sides of it in the ring, and a share's index must fit in one byte"
@@ -71,7 +72,7 @@ pub enum ParameterError {
         /// Number of holders of a secret's shares.
         degree: u16,
     },
-    /// No sparse graph is both safe and likely to finish a round.
+    /// No sparse graph is secure against the corrupt nodes while also tolerating the required number of dropouts.
     #[error(
         "no graph with at most {max} neighbours per node protects {n} nodes against {corrupt} corrupt ones while \
          {missing} may be missing: lower the dropout fraction (or raise the survivor floor) or lower the corrupt \

@@ -80,8 +80,8 @@ mod tests {
         (0..u128::from(k)).fold(1, |c, i| c * (u128::from(n) - i) / (i + 1))
     }
 
-    /// By exact counting: the smallest q with `P(X > q) < 2^-bits`; a tail exactly equal to the bound counts as above
-    /// it.
+    /// Computes, with exact integer arithmetic, the smallest q with `P(X > q) < 2^-bits`; a tail exactly equal to the
+    /// bound counts as above it.
     fn exact_quantile(urn: Urn, bits: u32) -> u16 {
         let total_combinations = choose(urn.population, urn.draws);
         let mut tail = 0u128;
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn tail_equal_to_the_bound_counts_as_exceeding_it() {
-        // P(X > 0) is exactly 1/4: the margin makes it count as above.
+        // P(X > 0) is exactly 1/4: because of `ROUNDING_MARGIN`, it counts as exceeding a bound of 1/4.
         let urn = Urn { population: 4, marked: 1, draws: 1 };
         assert_eq!(urn.upper_quantile(0.25), 1);
         assert_eq!(urn.upper_quantile(0.25 * (1.0 + 4.0 * ROUNDING_MARGIN)), 0);

@@ -9,8 +9,7 @@ mod tests;
 
 pub use error::ParameterError;
 
-/// Largest roster of the complete graph; [`Thresholds::solve`] gives larger
-/// ones the sparse graph.
+/// Maximum roster size for the complete graph. [`Thresholds::solve`] uses the sparse graph for larger rosters.
 pub const MAX_COMPLETE_GRAPH: u16 = 128;
 
 /// Maximum roster size. The thresholds are sound for any 16-bit size, but messages and memory use are designed and
@@ -38,8 +37,8 @@ pub struct Thresholds {
 }
 
 impl Thresholds {
-    /// The thresholds a job uses: the complete graph up to
-    /// [`MAX_COMPLETE_GRAPH`] nodes, the sparse one above.
+    /// Computes a job's thresholds, using the complete graph for up to [`MAX_COMPLETE_GRAPH`] nodes and the sparse
+    /// graph for larger rosters.
     ///
     /// # Errors
     /// As [`Self::complete_graph`] and [`Self::sparse_graph`].

@@ -35,7 +35,7 @@ pub(super) const MAX_DEGREE: u16 = 254;
 /// union bound over all nodes.
 const CORRECTNESS_BITS: u32 = 20;
 
-/// The solver's security level and share accounting.
+/// The solver's security level and the number of shares that a dealer keeps for itself.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SolverSettings {
     /// The probability that the graph leaves at least one node unprotected is at most `2^-security_bits`.

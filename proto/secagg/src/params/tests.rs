@@ -97,7 +97,7 @@ fn weakened_sparse_thresholds_are_refused() {
     for degree in [0, 1, 109, 111, 112, 198, 199, 200, 256, u16::MAX] {
         assert!(Thresholds { degree, ..good }.check().is_err(), "{degree}");
     }
-    // Neither a lower degree at the same threshold nor a higher threshold weakens privacy.
+    // Privacy is not weakened by lowering `degree` at the same `shamir_t`, or by raising `shamir_t` and `u_min`.
     assert_eq!(Thresholds { degree: 108, ..good }.check(), Ok(()));
     assert_eq!(Thresholds { shamir_t: degree, u_min: u_min + 1, ..good }.check(), Ok(()));
 }

@@ -193,9 +193,9 @@ impl Phase for Training {
         Ok(())
     }
 
-    /// Complaints cannot be proved, so the set of nodes that may upload (the `UploadGrant`) must not contain both a
-    /// complaining node and the dealer that it accuses. A complaint still counts if its sender has stopped because of
-    /// the bad shares.
+    /// Returns the nodes to evict because of complaints, with the reasons. Complaints cannot be proved, so the set of
+    /// nodes that may upload (the `UploadGrant`) must not contain both a complaining node and the dealer that it
+    /// accuses. A complaint still counts if its sender has stopped because of the bad shares.
     fn pending_evictions(&self, core: &AttemptState) -> Vec<(NodeIndex, String)> {
         let corrupt = core.config.roster.thresholds.corrupt;
         resolve_disputes(self.complaints.clone(), &core.present, corrupt)

@@ -28,8 +28,8 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
-    /// The aggregator's configuration: one thread, [`DEFAULT_UPLOADS`] uploads at a time, and unfinished uploads kept
-    /// in memory.
+    /// Creates a configuration with the defaults: one thread, [`DEFAULT_UPLOADS`] uploads at a time, and unfinished
+    /// uploads kept in memory.
     ///
     /// # Errors
     /// [`Fault::Misuse`] if the identity is not the roster's aggregator.
@@ -56,7 +56,7 @@ impl ServerConfig {
         Self { threads, ..self }
     }
 
-    /// Sets the number of concurrent uploads. Each upload is kept until it is complete, so that a dropout's partial
+    /// Sets the limit on concurrent uploads. Each upload is kept until it is complete, so that a dropout's partial
     /// vector can be subtracted from the sum. This number therefore bounds a round's scratch space, regardless of the
     /// cohort size.
     #[must_use]

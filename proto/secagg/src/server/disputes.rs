@@ -9,9 +9,9 @@ use crate::ids::{NodeIndex, NodeSet};
 /// its opponents.
 ///
 /// An honest node contradicts only corrupt nodes, and therefore at most C, the tolerated number of corrupt nodes. A
-/// node that contradicts more than C nodes is corrupt, and is removed without its opponents. Then both nodes of each
-/// remaining pair are removed, one pair at a time. Each pair contains a corrupt node, so no more honest than corrupt
-/// nodes are lost.
+/// node that contradicts more than C nodes is corrupt, and is removed first; its opponents are not removed for that
+/// dispute. Then both nodes of each remaining pair are removed, one pair at a time. Each pair contains a corrupt node,
+/// so the number of honest nodes removed is at most the number of corrupt nodes removed.
 pub(super) fn resolve_disputes(
     pairs: Vec<(NodeIndex, NodeIndex)>,
     present: &NodeSet,
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn no_more_honest_than_corrupt_nodes_are_excluded() {
-        // Nodes 0 and 1 both accuse node 5 falsely, but cannot get it excluded without losing one of themselves.
+        // Nodes 0 and 1 both accuse node 5 falsely, but node 5 is excluded only together with one of them.
         assert_eq!(excluded_nodes(&[(0, 5), (1, 5)], 2), [0, 5]);
         // Nodes 0, 1 and 2 falsely accuse nodes 5, 6 and 7. Three liars can get at most three honest nodes excluded.
         let all: Vec<_> = (0..3).flat_map(|liar| (5..8).map(move |node| (liar, node))).collect();

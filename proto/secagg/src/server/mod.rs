@@ -323,7 +323,7 @@ enum Stage {
     Aborted,
 }
 
-/// The phase in which a message is due; `None` for those of the epoch set-up.
+/// Returns the phase in which a message is expected, or `None` for a message of the key epoch setup.
 fn phase_of(kind: Kind) -> Option<ServerPhase> {
     match kind {
         Kind::RoundCommit => Some(ServerPhase::Committing),

@@ -17,8 +17,7 @@ pub enum ServerOutput {
     Send(NodeIndex, ServerMessage),
     /// Like `Send`, to several nodes. The message needs to be encoded only once ([`ServerMessage::frame`]).
     SendAll(NodeSet, ServerMessage),
-    /// The sum over the survivors. Compute the state that follows from it and
-    /// call [`ServerRound::provide_state`].
+    /// The sum over the survivors. Compute the new model state from it and call [`ServerRound::provide_state`].
     Opened {
         /// Sum of the survivors' vectors modulo `2^b`, where `b` is the bit width of an element.
         sum: PackedSum,

@@ -9,7 +9,7 @@ use crate::digest::Digest;
 use crate::ids::{NodeIndex, NodeSet};
 use crate::messages::{AbortReason, NodeMessage, ResultAck, ResultQc};
 
-/// Waits for the states of the survivors and of the aggregator itself.
+/// The phase that waits for the hash of the new model state from each survivor and from the aggregator itself.
 pub(super) struct Certifying {
     survivors: NodeSet,
     manifest: Digest,

@@ -28,8 +28,8 @@ pub(super) trait Phase {
         true
     }
 
-    /// Validates and records a response. The caller has checked that the node is present and that the message belongs
-    /// to this phase.
+    /// Validates and records a response. The caller has checked that the node has not dropped out or been excluded and
+    /// that the message belongs to this phase.
     fn accept(
         &mut self,
         core: &AttemptState,

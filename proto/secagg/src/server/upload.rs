@@ -3,7 +3,8 @@
 //!
 //! A dropout must not leave a partial vector in the sum. The chunks of an unfinished upload are therefore also kept in
 //! scratch space, and are subtracted unless the upload ends with their signed root hash. Memory grows only with the
-//! vector length, and scratch space with the number of concurrent uploads, not with the cohort.
+//! vector length, and scratch space also grows with the number of concurrent uploads. Neither grows with the cohort
+//! size.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

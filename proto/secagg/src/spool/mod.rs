@@ -56,8 +56,8 @@ impl fmt::Debug for Scratch {
 /// An append-only byte buffer with random read access.
 pub struct Spool {
     medium: Option<Mutex<Box<dyn Medium>>>,
-    /// The range and checksum of each push on the medium. The checksum detects a write that the operating system
-    /// accepted into its cache but then silently failed to store.
+    /// The range and checksum of the bytes that each call to `push` wrote to the medium. The checksum detects a write
+    /// that the operating system accepted into its cache but then silently failed to store.
     written: Vec<(Range<usize>, u64)>,
     /// The in-memory tail: all bytes since the first failed write to the medium.
     memory_tail: Vec<u8>,
@@ -83,7 +83,7 @@ impl Spool {
         self.bytes_on_medium() + self.memory_tail.len()
     }
 
-    /// Fills `into` with the bytes from `first` on.
+    /// Fills `into` with the bytes that start at offset `first`.
     ///
     /// # Errors
     /// If the medium fails or returns corrupted bytes, or the range is out of bounds.
@@ -139,7 +139,7 @@ impl Spool {
 }
 
 /// A non-cryptographic checksum against accidental corruption. It detects any change that is confined to one 64-bit
-/// word, and uses four independent chains for speed.
+/// word, and uses four independent accumulators for speed.
 fn checksum(bytes: &[u8]) -> u64 {
     // The multiplier, 2^64 divided by the golden ratio, is odd, so that each step is invertible.
     let mix =

@@ -38,8 +38,8 @@ pub fn nodes(list: &[u16]) -> NodeSet {
     NodeSet::from_nodes(5, list.iter().copied().map(NodeIndex))
 }
 
-/// Runs a round in which the aggregator changes its messages of one kind to the
-/// victim, and gives back the outcome.
+/// Runs a round in which the aggregator alters the messages of one kind that it sends to the victim, and returns the
+/// outcome.
 pub fn attack(
     kind: Kind,
     change: impl FnMut(&Identity, ServerMessage) -> Vec<ServerMessage>,
@@ -244,12 +244,12 @@ impl Tap {
         }
     }
 
-    /// The frame of the aggregator's first message of a kind to a node.
+    /// Returns the frame of the first message of the given kind that the aggregator sent to the node.
     pub fn frame_to_node(&self, node: u16, kind: Kind) -> Vec<u8> {
         self.sent_to(node, kind).encode()
     }
 
-    /// The aggregator's first message of a kind to a node.
+    /// Returns the first message of the given kind that the aggregator sent to the node.
     pub fn sent_to(&self, node: u16, kind: Kind) -> ServerMessage {
         let recorded = self.server.borrow();
         let found = recorded.iter().find(|(to, message)| to.0 == node && message.kind() == kind);
