@@ -4,8 +4,9 @@
 //!
 //! The tests can detect a leak as large as an early exit, a branch or a table lookup, on this machine and with this
 //! compiler. Two deliberately leaky functions serve as positive controls. The tests cannot prove the absence of leaks:
-//! they do not cover untried inputs, other processors, power or radiation, or a leak of a cycle or two in thousands.
-//! Only review of `shamir.rs`, `keys.rs` and `mask/` establishes that no branch or address depends on a secret.
+//! they do not cover untried inputs, other processors, power or electromagnetic side channels, or a timing difference
+//! of one or two CPU cycles in an operation that takes thousands. Only review of `shamir.rs`, `keys.rs` and `mask/`
+//! establishes that no branch or address depends on a secret.
 //!
 //! To tolerate a busy machine, a case fails only if |t| exceeds the threshold in every repeat. The controls exceed it
 //! by far.
@@ -158,7 +159,7 @@ fn reconstruction_time_is_independent_of_the_shares() {
     });
 }
 
-/// Two tags that differ in the first or in the last byte.
+/// Returns two tags that differ in one byte: the last if `class` is true, and otherwise the first.
 fn tags(class: bool, rng: &mut ChaCha20Rng) -> ([u8; 4096], [u8; 4096]) {
     let mut one = [0u8; 4096];
     rng.fill_bytes(&mut one);

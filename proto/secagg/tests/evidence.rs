@@ -180,7 +180,7 @@ fn revealing_an_altered_share_convicts_the_holder() {
     shares.self_shares[0].1.0[0] ^= 1;
     let shares = shares.signed_by(&cluster.identities[0]);
     assert_inconclusive(&cluster, &claim(shares), "all messages follow the protocol");
-    // Shares from another node, and from another attempt.
+    // Shares that another node revealed, or that belong to another attempt, prove nothing.
     let others = tap.sent_by(1, Kind::UnmaskShares);
     let NodeMessage::UnmaskShares(others) = others else { panic!() };
     assert_inconclusive(&cluster, &claim(others), "the holder did not accept this relay");
@@ -288,7 +288,7 @@ fn aggregator_rebuts_a_second_commit_with_the_first() {
     let relay = tap.frame_to_node(0, Kind::ShareRelay);
     let framed = Evidence::AlteredRelay { commit: second.clone(), relay };
     assert_proves(&cluster, &framed, Party::Aggregator, "altered the shares of node 3 for node 0");
-    // The aggregator answers with the commit it was sent: the dealer signed two.
+    // The aggregator presents the commit that it received, which proves that the dealer signed two commits.
     let first = tap.frame_from_node(3, Kind::RoundCommit);
     let answer = equivocation(first, second);
     assert_proves(&cluster, &answer, Party::Node(NodeIndex(3)), "two different RoundCommit");
@@ -604,8 +604,8 @@ fn corrupted_evidence_fails_to_decode() {
         let verdict = evidence.verify(&cluster.roster);
         assert!(matches!(verdict, Err(EvidenceError::Unreadable(_))), "{verdict:?}");
     }
-    // Too few or too many messages, and ones that are too long.
-    // The first case is an equivocation (kind 1) with a single message of 4 bytes.
+    // Evidence is rejected if it has too few or too many messages, or a message that is too long. The first case is an
+    // equivocation (kind 1) with a single message of 4 bytes.
     let one = [&[1u8, 1, 0][..], &4u32.to_le_bytes(), &[0; 4]].concat();
     assert!(Evidence::decode(&one, &limits).is_err());
     let many = Evidence::BadDealing { commit: ready.clone(), shares: vec![ready.clone(); 7] };

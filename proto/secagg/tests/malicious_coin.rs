@@ -84,8 +84,8 @@ fn node_rejects_a_coin_that_contradicts_its_commitment() {
     );
 }
 
-/// The aggregator substitutes a neighbour. The keys are validly signed, but the node is not a neighbour in the graph
-/// that the coins determine.
+/// The aggregator substitutes a neighbour. The keys are validly signed, but their owner is not the receiver's neighbour
+/// in the graph that the coins determine.
 #[test]
 fn node_rejects_neighbours_chosen_by_the_aggregator() {
     let mut setup = Setup::new(ring_thresholds());

@@ -89,7 +89,7 @@ fn wrong_edge_tags_evict_the_liar_or_both_peers() {
         "its edge tags contradict those of node 0, 1, 3, 4, 5",
         false,
     );
-    // A single wrong tag cannot be attributed to either end, so both nodes are blamed and excluded.
+    // A single wrong tag cannot be attributed to either node of the pair, so both nodes are blamed and excluded.
     let (outcome, vectors) =
         with_altered_commit(|commit| commit.entries[4].parcel.edge_tag[0] ^= 1);
     let separated: Vec<_> =
@@ -367,7 +367,7 @@ fn conflicting_complaints_yield_equivocation_evidence() {
     assert_cheating_proven(&outcome, "signed two different Complaint messages");
 }
 
-// Commitments that contradict the shared seeds.
+// Tests of commitments that do not match the seeds whose shares were dealt.
 
 #[test]
 fn wrong_self_seed_commitment_is_blamed_on_the_dealer() {

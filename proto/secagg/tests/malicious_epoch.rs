@@ -98,7 +98,7 @@ fn exclusions_and_restarts_require_each_other() {
     assert!(open(0, excluded_for_restart(0)).is_ok() && open(1, excluded_for_restart(1)).is_ok());
 }
 
-/// Returns a plausible excluded set: node 3 from the first restart on.
+/// Returns an excluded set that is valid for `restart`: empty if it is 0, and otherwise only node 3.
 fn excluded_for_restart(restart: u8) -> NodeSet {
     NodeSet::from_nodes(4, (restart > 0).then_some(NodeIndex(3)))
 }

@@ -165,7 +165,7 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
         one,
         "two different epoch keys",
     );
-    // Reuse of either of another node's two keys.
+    // A hello that copies another node's X25519 or ML-KEM public key is rejected.
     let zero = Party::Node(NodeIndex(0));
     let key_copiers: [fn(&mut PublicKeys, &PublicKeys); 2] = [
         |keys, other| keys.x25519 = other.x25519,

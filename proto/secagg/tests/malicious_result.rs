@@ -85,7 +85,7 @@ fn invalid_result_certificates_are_rejected() {
     let roster = &cluster.roster;
     assert!(quorum.verify(roster).is_ok());
     assert_eq!(quorum.signatures.len(), 4, "exactly a quorum of signatures");
-    // A certificate with a fifth signature is rejected, because no party verifies more than a quorum.
+    // A certificate with a fifth signature is rejected, because no party verifies more signatures than the quorum size.
     let signed_by_all = ResultQc {
         signatures: (0u16..)
             .map(NodeIndex)
@@ -179,7 +179,8 @@ fn early_certificate_is_checked_against_the_nodes_state() {
         let outputs = machine.handle(result.clone().into()).unwrap();
         assert!(matches!(&outputs[..], [NodeOutput::Opened { sum: found, .. }]
             if words(found) == sum));
-        // Two nodes' signatures are created outside their state machines, which therefore lag behind.
+        // The test signs for `slow` and `wrong` directly, so their state machines are still waiting for the new model
+        // state.
         let ack = match *node {
             node if node == slow || node == wrong => ResultAck {
                 context: result.context,

@@ -64,7 +64,7 @@ fn inconsistent_cohorts_give_incompatible_contexts() {
         start.context = context(&roster, &transcript, &start.view, &start.cohort);
         vec![start.signed_by(key).into()]
     });
-    // The victim has a different context, so its messages and those of the others are mutually invalid.
+    // The victim has a different context, so it and the other parties reject each other's messages.
     assert_refused(&outcome, "for another context");
     assert!(!outcome.charged.contains_key(&VICTIM));
 }

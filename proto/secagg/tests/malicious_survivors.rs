@@ -1,6 +1,6 @@
-//! Tests a malicious aggregator after the upload. It tries to unmask more than one sum or a sum over too few nodes, and
-//! to forge the quorum on the survivor manifest. A *tag* is a pairwise MAC that accompanies a signature on the
-//! manifest.
+//! Tests a malicious aggregator after the upload. It tries to unmask a second sum in the same attempt, to unmask a sum
+//! over too few nodes, and to forge the quorum on the survivor manifest. A *tag* is a pairwise MAC that accompanies a
+//! signature on the manifest.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -111,7 +111,7 @@ fn peer_cannot_be_both_survivor_and_dropout() {
 }
 
 /// The manifest is withheld from a node that uploaded. Its vector stays in the sum, because the others reconstruct its
-/// self mask. The node itself reveals and receives nothing.
+/// self mask. The node itself reveals no shares and does not obtain the sum.
 #[test]
 fn node_without_a_manifest_reveals_no_shares() {
     let mut cluster = cluster();

@@ -158,7 +158,7 @@ fn unchecked_cluster(thresholds: Thresholds) -> Cluster {
     Cluster { roster, identities, aggregator, node_configs, server, epochs, facts, rng }
 }
 
-/// Sends a survivor manifest and its quorum to two nodes, and returns the shares that they reveal.
+/// Sends a survivor manifest and its quorum certificate to two nodes, and returns the shares that they reveal.
 fn shares_for(
     manifest: &SurvivorManifest,
     to: [u16; 2],
@@ -216,7 +216,7 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
     let mut without_victim = with_victim.clone();
     restrict_survivors(&mut without_victim, NodeSet::from_nodes(4, [1, 2, 3].map(NodeIndex)));
     let without_victim = without_victim.signed_by(&cluster.aggregator);
-    // Nodes 0 and 1 see the victim in the sum, 2 and 3 see it dropped.
+    // Nodes 0 and 1 are told that the victim survived, and nodes 2 and 3 that it dropped out.
     let self_seed_shares: Vec<_> = shares_for(&with_victim, [0, 1], &mut outcome)
         .iter()
         .zip(0u16..)

@@ -226,7 +226,7 @@ fn only_nodes_with_an_upload_turn_block_the_phase() {
     assert_eq!(server.upload_progress(VICTIM), None);
     assert_eq!(server.blocking_nodes(), set_of_six(&[1, 2]));
     assert_eq!(server.waiting_for(), set_of_six(&[1, 2, 3, 4, 5]));
-    // A chunk that arrives after the vector is complete is already in the sum.
+    // A chunk that is resent after the upload has completed is ignored, because it is already in the sum.
     assert!(server.handle(VICTIM, first).unwrap().is_empty());
     assert_eq!(server.blocking_nodes(), set_of_six(&[1, 2]));
     server.drop_node(NodeIndex(1));

@@ -171,7 +171,7 @@ fn attempt_stays_spent_after_a_crash_at_any_step() {
         let start = signed_start(&cluster, &view, NodeSet::full(5));
         let expected_text = "this node is past round 0 attempt 0";
         assert_blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, expected_text);
-        // The next attempt is another context with other keys and fresh seeds.
+        // The next attempt has a different context hash, different keys and fresh seeds.
         let view = cluster.view(0, 1, 3);
         let start = signed_start(&cluster, &view, NodeSet::full(5));
         assert!(cluster.open_node(VICTIM, start, &view).is_ok());
@@ -207,10 +207,10 @@ fn ready_message_is_independent_of_the_vector() {
     }
 }
 
-/// This crate cannot detect a rollback of its stored state. An older copy reopens the attempt, and the caller must
-/// prevent that with its budget ledger and a log whose head is also stored elsewhere. Even so, the seeds are fresh and
-/// the encryption of the shares is randomised, so the two commits leak nothing. The second commit convicts the node of
-/// equivocation instead of entering a sum.
+/// This crate cannot detect a rollback of its stored state. A node restored from an older copy of that state can start
+/// the same attempt again, and the caller must prevent that with its budget ledger and a log whose head is also stored
+/// elsewhere. Even so, the seeds are fresh and the encryption of the shares is randomised, so the two commits leak
+/// nothing. The second commit convicts the node of equivocation instead of entering a sum.
 #[test]
 fn commit_after_a_restored_backup_is_fresh_and_detected() {
     let mut cluster = cluster();

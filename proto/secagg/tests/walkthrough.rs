@@ -86,8 +86,8 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     let relays = collect(&mut server, commits);
     assert_eq!(server.phase(), ServerPhase::Training);
 
-    // Each node receives its shares, and proof that a quorum is in the same context. Invalid shares would be detected
-    // here. The state machine then asks its caller for the vector, which a real node has been computing in the
+    // Each node receives its shares, and proof that a quorum signed the same context hash. Invalid shares would be
+    // detected here. The state machine then asks its caller for the vector, which a real node has been computing in the
     // meantime.
     let node_outputs = deliver(&mut nodes, relays);
     assert!(node_outputs.iter().all(|(_, output)| *output == NodeOutput::VectorNeeded));

@@ -199,7 +199,7 @@ fn unknown_abort_reasons_are_rejected() {
     }
 }
 
-/// Wherever a message names a node, the first index outside the roster is refused.
+/// Wherever a message names a node, an index equal to the roster size (the smallest invalid index) is rejected.
 #[test]
 fn node_indices_outside_the_roster_are_rejected() {
     let outside = DecodeError::Malformed("a node index lies outside the roster");
@@ -279,7 +279,7 @@ fn decoder_enforces_size_limits() {
     chunk.data.push(1);
     let refusal = NodeMessage::decode(&NodeMessage::from(chunk).encode(), &limits());
     assert_eq!(refusal, Err(DecodeError::Malformed("a chunk has too many lanes")));
-    // Lists are no longer than the roster.
+    // A list with more entries than the roster has members is rejected.
     let hellos = vec![hello_entry(0); usize::from(MEMBERS) + 1];
     let long = ServerMessage::from(EpochHellos { context: Digest::ZERO, hellos });
     let expected_text = "a list has more entries than the roster has members";

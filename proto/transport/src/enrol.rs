@@ -28,7 +28,7 @@ use crate::services::enrolment_client;
 pub struct Enrolment {
     /// The private key, the client certificate and the trusted certificate authorities (CAs).
     pub credentials: NodeCredentials,
-    /// Ed25519 key that signs the aggregator's protocol messages. The caller must pin this key.
+    /// Ed25519 public key that verifies the aggregator's protocol messages. The caller must pin this key.
     pub aggregator_signing_key: [u8; 32],
     /// The enrolled member.
     pub member: Member,

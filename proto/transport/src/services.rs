@@ -32,7 +32,7 @@ macro_rules! limited {
 }
 
 /// Returns the routes of the enrolment and federation services, which every node needs. [`crate::serve`] wraps them in
-/// the authorisation middleware of [`crate::access`]. Both are limited to [`MAX_MESSAGE_BYTES`] per message.
+/// the authorisation middleware of [`crate::access`]. Both services are limited to [`MAX_MESSAGE_BYTES`] per message.
 pub fn routes(enrolment: impl Enrolment, federation: impl Federation) -> Routes {
     Routes::new(limited!(EnrolmentServer::new(enrolment)))
         .add_service(FederationServer(Arc::new(federation)))
@@ -54,12 +54,12 @@ pub fn control_server<I: Interceptor>(
     InterceptedService::new(limited!(ControlServer::new(control)), interceptor)
 }
 
-/// A client of the membership service with the federation's message limit.
+/// A client of the membership service with the message size limit.
 pub fn membership_client(channel: Channel) -> MembershipClient<Channel> {
     MembershipClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// Returns a control client with the federation's message limit. `interceptor` may add the caller's identity to the
+/// Returns a control client with the message size limit. `interceptor` may add the caller's identity to the
 /// request's metadata.
 pub fn control_client<I: Interceptor>(
     channel: Channel,
@@ -69,7 +69,7 @@ pub fn control_client<I: Interceptor>(
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// A client of the enrolment service with the federation's message limit.
+/// A client of the enrolment service with the message size limit.
 pub fn enrolment_client(channel: Channel) -> EnrolmentClient<Channel> {
     EnrolmentClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }

@@ -231,7 +231,7 @@ async fn plain_http_is_dropped_and_the_server_keeps_serving() {
     let mut tcp = TcpStream::connect(("127.0.0.1", test_server.port)).await.unwrap();
     tokio::io::AsyncWriteExt::write_all(&mut tcp, b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     let mut answer = Vec::new();
-    // The server hangs up (after an alert) and goes on serving others.
+    // The server sends a TLS alert, closes the connection and continues to serve other clients.
     let _ = tokio::io::AsyncReadExt::read_to_end(&mut tcp, &mut answer).await;
     assert!(!answer.starts_with(b"HTTP"));
     test_server.connect("north").await;

@@ -214,7 +214,7 @@ async fn credentials_can_be_replaced_while_serving() {
     test_server.tls.replace(&credentials, both_cas_pem.as_str()).unwrap();
     open.send(ping(3)).await;
     open.receive().await.unwrap();
-    // Unusable credentials change nothing.
+    // Replacing the credentials with unusable ones fails and leaves the TLS settings unchanged.
     let mismatched = ServerCredentials {
         chain_pem: credentials.chain_pem.clone(),
         key_pem: test_server.agency_credentials("x").key_pem,

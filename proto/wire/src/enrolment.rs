@@ -11,7 +11,7 @@ use crate::text::Text;
 pub struct Enrol {
     /// The client's protocol version; compare with [`crate::PROTOCOL_VERSION`].
     pub protocol_version: u32,
-    /// The one-time token as pasted by the operator: a secret.
+    /// The text of the one-time enrolment token. It is secret.
     pub token: Zeroizing<String>,
     /// The unverified PKCS#10 request as DER, or `None` if the agency uses its own CA.
     pub certificate_request: Option<Vec<u8>>,
@@ -28,7 +28,7 @@ pub struct Enrolled {
     pub certificate_chain_pem: Option<String>,
     /// The CA certificates that the member trusts from now on, as PEM.
     pub ca_pem: String,
-    /// Ed25519 public key that signs the aggregator's protocol messages.
+    /// Ed25519 public key that verifies the aggregator's protocol messages.
     pub aggregator_signing_key: [u8; 32],
     /// The enrolled member.
     pub member: Member,

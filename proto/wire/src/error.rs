@@ -1,6 +1,6 @@
 //! Errors in decoding or validating a peer's message.
 
-/// A message that breaks the wire format. It names the field in the schema's dotted notation;
+/// The error for a message that violates the wire format. The error names the field in the schema's dotted notation;
 /// nothing of the content is quoted, so the error may be logged and sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
@@ -27,7 +27,7 @@ pub enum WireError {
         /// Largest allowed length.
         max: usize,
     },
-    /// An enum value this software does not know, 0 included.
+    /// An enum value that is 0 (unspecified) or unknown to this version.
     #[error(
         "frame from the peer: {field} has the unknown code {value}; is the peer's software newer?"
     )]

@@ -2,8 +2,9 @@
 //! `fuzz_smoke.rs` runs them with its own mutator, and the cargo-fuzz crate in the workspace's `tests/fuzz` uses them
 //! too.
 //!
-//! Each target panics if an invariant is violated: a decoded value re-encodes to the same bytes, no input makes a state
-//! machine panic, a faulted state machine rejects all further input, and the aggregator never unmasks a wrong sum.
+//! Each target panics unless all of these invariants hold: a decoded value re-encodes to the same bytes, no input makes
+//! a state machine panic, a faulted state machine rejects all further input, and the aggregator never unmasks a wrong
+//! sum.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 #![allow(dead_code, reason = "every program uses another part of it")]
 

@@ -83,8 +83,8 @@ pub const LIES: [Lie; 17] = [
         result.signed_by(by).into()
     }),
     lie!("has another state_hash", ResultQc, |_by, quorum| {
-        // Forge a quorum's signatures on another state. This is possible because the test keys are derived from the
-        // node indices.
+        // Forge a quorum's signatures on a wrong model state. This is possible because the test keys are derived from
+        // the node indices.
         let (state_hash, context) = (Digest::ZERO, quorum.context);
         let (manifest, sum_root) = (quorum.manifest_hash, quorum.sum_root);
         let survivors = quorum.survivors.clone();

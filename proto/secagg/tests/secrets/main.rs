@@ -32,7 +32,7 @@ use tributary_secagg::{
 /// The distinctive value of every lane (element) of the watched vectors.
 const LANE: u32 = 0xa5c3_f00d;
 
-/// Four of the lanes as they are in memory, bit-inverted.
+/// Returns the in-memory bytes of four lanes with the value `LANE`, bit-inverted.
 fn lane_pattern() -> [u8; 16] {
     std::array::from_fn(|at| !LANE.to_le_bytes()[at % 4])
 }
@@ -253,7 +253,7 @@ impl<T: Debug> Probe<T> {
     }
 }
 
-/// The states of epoch setup do not implement `Debug`. Any that gains it must be added to the test above.
+/// The states of epoch setup do not implement `Debug`. If one of them ever does, it must be added to the test above.
 #[test]
 fn states_of_the_set_up_cannot_be_printed() {
     assert!(!Probe::<NodeEpochHello>(PhantomData).prints());

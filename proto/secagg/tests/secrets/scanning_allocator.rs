@@ -43,8 +43,8 @@ unsafe impl GlobalAlloc for ScanningAllocator {
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        // SAFETY: the block is live until it is given back below, has `layout.size()`
-        // bytes, and all of them are initialised, because `alloc` gave out zeros.
+        // SAFETY: the block is live until it is freed below, has `layout.size()` bytes, and all of them are
+        // initialised, because `alloc` zeroed the block.
         Self::scan_block(unsafe { std::slice::from_raw_parts(block, layout.size()) });
         // SAFETY: the caller keeps the contract of `GlobalAlloc::dealloc`.
         unsafe { System.dealloc(block, layout) }

@@ -42,7 +42,7 @@ pub struct AggregatorHost {
     pub incarnation: u32,
     pub timer: u32,
     pub session: Option<Session>,
-    /// The frames sent to each node in this session, kept for resending after a reconnect.
+    /// The frames sent to each node in this session (one epoch setup or attempt), kept for resending after a reconnect.
     pub outbox: Vec<Vec<Frame>>,
     /// Number of frames received from each node in this session.
     pub received: Vec<u32>,
@@ -105,7 +105,7 @@ impl World {
         NodeSet::from_nodes(n, (0..n).map(NodeIndex).filter(is_connected))
     }
 
-    /// The largest cohort among these nodes that every member of that cohort would accept.
+    /// Returns the largest subset of `nodes` whose sum could be unmasked, or `None` if it has fewer than `u_min` nodes.
     fn cohort(&self, facts: &EpochFacts, nodes: &NodeSet) -> Option<NodeSet> {
         let set = facts.openable(&self.aggregator.roster, nodes);
         (set.len() >= usize::from(self.plan.thresholds.u_min)).then_some(set)

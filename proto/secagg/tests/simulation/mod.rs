@@ -195,7 +195,7 @@ fn run_recovers_from_a_crash_at_every_durable_step() {
             plan.thresholds.u_min = floor;
             let world = run(Plan { crash_at: Some(point), ..plan });
             assert_eq!(world.crashes, 1, "{point:?} is never reached");
-            // All parties restart and attempts remain, so no round is lost.
+            // The crashed party restarts and the attempt limit is not exhausted, so every round completes.
             assert_eq!(world.ending, Some(Ending::Done), "{point:?}");
             assert_eq!(world.checks.rounds(), 2, "{point:?}");
         }

@@ -73,13 +73,13 @@ pub struct Faults {
     pub duplicate: u64,
     /// Maximum number of already received frames that a resend repeats.
     pub overlap: u64,
-    /// Chance of a crash per durable step of a node.
+    /// Chance of a crash per disk write of a node.
     pub crash: u64,
-    /// Chance of a crash per durable step of the aggregator.
+    /// Chance of a crash per disk write of the aggregator.
     pub aggregator_crash: u64,
     /// Timeout of a phase.
     pub timeout: u64,
-    /// How long the aggregator waits for a node to come back.
+    /// How long the aggregator waits for a node to reconnect.
     pub reconnect_timeout: u64,
 }
 

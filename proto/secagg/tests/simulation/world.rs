@@ -141,7 +141,7 @@ impl World {
         world
     }
 
-    /// Runs to the end, the first violation, or too many events.
+    /// Runs the simulation until it ends, violates an invariant or exceeds `MAX_EVENTS` events.
     pub fn run(&mut self) {
         for _ in 0..MAX_EVENTS {
             if self.ending.is_some() || self.checks.violation().is_some() {

@@ -53,7 +53,7 @@ fn set(nodes: &NodeSet) -> String {
     list(nodes.iter().map(number))
 }
 
-// Fixed values that differ from field to field.
+// Helpers that give each message field a distinct, deterministic value.
 
 fn fill<const B: usize>(name: &str) -> [u8; B] {
     let seed = hash(name, &[]).0;
@@ -356,7 +356,8 @@ fn view_fields(view: &RoundView) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Everything that is hashed in an epoch and at the start of a round, for one roster.
+/// Returns test vectors for the hashes that are computed during epoch setup and at the start of a round, for one
+/// roster.
 fn contexts() -> Vec<String> {
     let roster = roster(Thresholds::complete_graph(N, 0.2, 0.2, 4).unwrap());
     let start = EpochStart::new(&roster, &identity(u16::MAX), 3, 1, nodes(N, &[1]));

@@ -29,7 +29,7 @@ use crate::socket;
 /// Connection attempts per address after the previous connection timed out from inactivity. One is not enough, because
 /// a load balancer or proxy may route it to the same frozen aggregator process.
 const TRIES_AFTER_SILENCE: usize = 4;
-/// Delay between the starts of those connection attempts.
+/// Delay between the starts of the `TRIES_AFTER_SILENCE` connection attempts to one address.
 const RETRY_STAGGER: Duration = Duration::from_secs(1);
 
 /// The settings of a connection attempt. The gRPC channel keeps them for reconnecting.

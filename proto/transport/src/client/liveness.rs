@@ -18,7 +18,7 @@ use tokio::time::{Instant, Sleep};
 
 /// Bytes per read while a write is blocked.
 const READ_CHUNK_BYTES: usize = 4 * 1024;
-/// Maximum number of bytes buffered by those reads.
+/// Maximum number of bytes that are read ahead and buffered while a write is blocked.
 const MAX_READ_AHEAD_BYTES: usize = 256 * 1024;
 
 /// Liveness state shared by all connections to one aggregator. Clones share it.

@@ -45,16 +45,18 @@ pub struct ClientOptions {
     pub trust_domain: TrustDomain,
     /// The HTTP proxy, or `None` for direct connections.
     pub proxy: Option<Proxy>,
-    /// Timeout for name resolution and the TCP connection.
+    /// Timeout that applies separately to name resolution and to the TCP connect. With a proxy, it applies to opening
+    /// the tunnel as a whole.
     pub connect_timeout: Duration,
     /// Timeout for the TLS handshake.
     pub handshake_timeout: Duration,
     /// HTTP/2 ping interval, also on idle connections.
     pub keep_alive_interval: Duration,
-    /// The connection is considered dead if no byte arrives for this long after a ping was due.
+    /// Without heartbeats, the connection is considered dead if no byte arrives for
+    /// `keep_alive_interval + keep_alive_timeout`.
     pub keep_alive_timeout: Duration,
-    /// A shorter inactivity timeout, which applies if the aggregator sends heartbeats in a
-    /// [session](crate::ServerFrames).
+    /// The shorter inactivity timeout that replaces `keep_alive_interval + keep_alive_timeout` if the aggregator sends
+    /// heartbeats in a [session](crate::ServerFrames).
     pub silence_limit: Duration,
     /// Liveness state from earlier connections. To keep this state, reuse the same `ClientOptions` when reconnecting.
     pub liveness: Liveness,

@@ -34,9 +34,9 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Selects the proxy for an endpoint: the configured one, or else `HTTPS_PROXY`, then `ALL_PROXY`, in upper or
-    /// lower case as curl reads them. Returns `None` if `"none"` is configured or `NO_PROXY` covers every host.
-    /// `variable` looks up an environment variable.
+    /// Selects the proxy for an endpoint: the configured one, or else `HTTPS_PROXY`, then `ALL_PROXY`. As in curl, the
+    /// lower-case form of each variable takes precedence. Returns `None` if `"none"` is configured, or if nothing is
+    /// configured and `NO_PROXY` covers every host of the endpoint. `variable` looks up an environment variable.
     ///
     /// # Errors
     /// [`ProxyError`] if the proxy's address is unusable. The error names the setting or environment variable that

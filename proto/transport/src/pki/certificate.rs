@@ -68,7 +68,7 @@ impl FromStr for Fingerprint {
     }
 }
 
-/// The certificates of a PEM text, in order, at least one.
+/// Parses the certificates of a PEM text, in order. The text must contain at least one.
 ///
 /// # Errors
 /// [`CertificateFault::Pem`].

@@ -20,7 +20,7 @@ use crate::pki::revocation::{BACKDATE, PeerCertificate};
 const CA_FILE: &str = "ca.pem";
 const CHAIN_FILE: &str = "chain.pem";
 const KEY_FILE: &str = "key.pem";
-/// The name under which `tributary_files` saves these files together, and recovers an interrupted save.
+/// The name under which `tributary_files` saves the credential files atomically, and recovers an interrupted save.
 const ATOMIC_SAVE_GROUP: &str = "credentials";
 
 /// A node's credentials. Files: `key.pem` (mode 0600), `chain.pem`, `ca.pem`.
@@ -80,7 +80,7 @@ impl NodeCredentials {
         })
     }
 
-    /// Writes the files; after a crash the folder holds the old set or the new one.
+    /// Writes the credential files atomically: after a crash, `load` reads either all old files or all new ones.
     ///
     /// # Errors
     /// [`CredentialsError::File`].
@@ -147,7 +147,7 @@ impl ServerCredentials {
         })
     }
 
-    /// Writes the files; after a crash the folder holds the old set or the new one.
+    /// Writes the credential files atomically: after a crash, `load` reads either all old files or all new ones.
     ///
     /// # Errors
     /// [`CredentialsError::File`].

@@ -1,4 +1,5 @@
-//! A node's certificate request: a fresh private key that never leaves the agency, and the proof of possessing it.
+//! A node's certificate request: a fresh private key that never leaves the agency, and a signed PKCS#10 request that
+//! proves possession of that key.
 
 use std::fmt;
 

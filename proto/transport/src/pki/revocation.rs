@@ -130,7 +130,8 @@ impl Revocations {
         Self(watch::Sender::new(Arc::new(revoked.into())))
     }
 
-    /// Replaces the set and closes the newly revoked connections. Returns whether the set changed.
+    /// Replaces the set and closes the connections whose member or certificate is now revoked. Returns whether the set
+    /// changed.
     pub fn replace(&self, revoked: impl Into<RevocationSet>) -> bool {
         let revoked = revoked.into();
         self.0.send_if_modified(|set| {
@@ -179,8 +180,8 @@ impl RevocationList {
         self.0.borrow().ends_session(member, since)
     }
 
-    /// Waits until this member or certificate is rejected, possibly forever. For a revoked member that connected to
-    /// enrol again, waits until its certificate is rejected.
+    /// Waits until this member or certificate is rejected, which may never happen. For a revoked member that connected
+    /// to enrol again, waits until its certificate is rejected.
     pub async fn until_refused(mut self, member: &Member, certificate: &PeerCertificate) {
         let enrolling = self.rejection_reason(member, certificate).is_some();
         let revoked = self.0.wait_for(|set| {
@@ -224,7 +225,8 @@ mod tests {
             revoked.rejection_reason(&north, &old).is_some()
                 && revoked.rejection_reason(&north, &new).is_some()
         );
-        // After re-enrolment, an old certificate is rejected by its key or, if the key is unknown, by its age.
+        // After re-enrolment, an old certificate is rejected by its key or, if the key is unknown, because it was
+        // issued before the enrolment.
         revoked.members.clear();
         revoked.keys.insert([1; 32]);
         assert!(revoked.rejection_reason(&north, &old).is_some());

@@ -256,7 +256,7 @@ async fn wait_for_close_reason(
     };
     tokio::select! {
         end = peer_close_reason => end,
-        // An error means that the server is gone.
+        // An error means that the server has dropped the sender of `stop`.
         _ = stop.wait_for(|stop| *stop) => CloseReason::Stopping,
     }
 }

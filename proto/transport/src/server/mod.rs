@@ -25,20 +25,21 @@ pub struct ServerOptions {
     pub max_handshakes: usize,
     /// Maximum number of concurrent handshakes per client IP address; further connections are closed at once.
     pub max_handshakes_per_address: usize,
-    /// Maximum number of concurrent connections of members; further ones are refused.
+    /// Maximum number of concurrent connections of all members (agencies and users) together; further ones are refused.
     pub max_connections: usize,
     /// Maximum number of concurrent connections per member; further ones are refused. A node needs one, and briefly a
     /// second while it replaces a lost one.
     pub max_connections_per_member: usize,
     /// Maximum number of concurrent connections without a certificate; further ones are refused.
     pub max_anonymous_connections: usize,
-    /// A connection without a certificate is closed after this time: enrolment is one call.
+    /// A connection without a certificate is closed once it has been open for this long. It is needed only for
+    /// enrolment, which takes a single call.
     pub anonymous_lifetime: Duration,
     /// HTTP/2 ping interval.
     pub keep_alive_interval: Duration,
     /// A peer that does not answer a ping for this long is considered dead.
     pub keep_alive_timeout: Duration,
-    /// How long calls may go on after the shutdown signal.
+    /// How long gRPC calls in progress may continue after the shutdown signal.
     pub shutdown_grace: Duration,
 }
 

@@ -15,7 +15,7 @@ use tributary_wire::v1::ServerFrame;
 
 use super::incoming::too_long;
 
-/// Size from which data is written separately instead of being batched.
+/// Size in bytes at or above which data is written separately instead of being batched.
 const BATCH_THRESHOLD_BYTES: usize = 16 * 1024;
 
 /// An empty gRPC message, which serves as the heartbeat.

@@ -78,7 +78,7 @@ async fn malformed_or_oversized_frame_ends_the_session() {
         // ignored.
         (&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0], Code::Internal),
         (&[0, 0, 0, 0, 1, 255, 0, 0, 0, 0, 0], Code::Internal),
-        // The stream ends within a length prefix, or before the announced message.
+        // The stream ends within a length prefix, or between a length prefix and its message.
         (&[0, 0, 0], Code::Internal),
         (&[0, 0, 0, 0, 1], Code::Internal),
     ] {

@@ -33,7 +33,7 @@ use tributary_wire::v1::{
 };
 use tributary_wire::{PROTOCOL_VERSION, Text};
 
-/// Longer than anything here takes on a busy machine.
+/// A timeout that no test operation should reach, even on a busy machine.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 pub const HOUR: Duration = Duration::from_secs(3600);
 
@@ -47,7 +47,7 @@ pub fn new_test_ca() -> CertificateAuthority {
     CertificateAuthority::create("test", TrustDomain::default(), yesterday, 240 * HOUR).unwrap().0
 }
 
-/// Credentials of an agency, issued at `issued` for an hour.
+/// Returns an agency's credentials, with a certificate that expires one hour after `issued`.
 pub fn node_credentials(
     ca: &CertificateAuthority,
     name: &str,
@@ -90,7 +90,7 @@ impl TestServer {
         .await
     }
 
-    /// A server whose certificate was issued at `issued` for an hour.
+    /// Starts a server whose certificate expires one hour after `issued`.
     pub async fn start_with(
         ca: CertificateAuthority,
         issued: SystemTime,

@@ -120,7 +120,7 @@ impl From<SubmissionReply> for v1::SubmitJobReply {
     }
 }
 
-/// A request to hold, release from hold, prioritise or retire a job.
+/// A request to put a job on hold, lift its hold, prioritise it, or hide a finished job from listings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArrangeJob {
     /// The job.

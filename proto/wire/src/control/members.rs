@@ -164,7 +164,7 @@ pub enum Revoke {
         /// Whether the jobs that this member submitted continue. Otherwise they are ended.
         keep_jobs: bool,
     },
-    /// One certificate, with those that were renewed from it.
+    /// One certificate, and the certificates that were obtained by renewing it.
     Certificate(Serial),
 }
 

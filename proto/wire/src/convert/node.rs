@@ -59,7 +59,7 @@ impl From<FromNode> for v1::NodeFrame {
                 waiting_jobs: m.waiting_jobs.iter().map(|job| job.to_vec()).collect(),
                 withdrawals: m.withdrawals.into_iter().map(Into::into).collect(),
                 book: m.ledger.map(Into::into),
-                // One training slot is sent as 0, the protobuf default, which `parse_hello` reads as 1.
+                // A training slot count of 1 is sent as 0, the protobuf default, which `parse_hello` reads as 1.
                 training_jobs: if m.training_jobs > 1 { m.training_jobs } else { 0 },
                 other_jobs: m.other_jobs.into_iter().map(Into::into).collect(),
             }),

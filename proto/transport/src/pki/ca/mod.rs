@@ -154,12 +154,12 @@ impl CertificateAuthority {
 
     /// Issues a certificate for the key of a PKCS#10 request, in the name of `member`. Returns PEM.
     ///
-    /// Only the key and the proof of possessing it are taken from the request: every name, usage
-    /// and constraint it asks for is ignored.
+    /// Only the public key and the signature that proves possession of the private key are taken from the request:
+    /// every name, usage and constraint it asks for is ignored.
     ///
     /// # Errors
-    /// [`CaError::Request`] if the request is malformed, not self-signed or not ECDSA P-256; else as
-    /// [`CertificateAuthority::issue_server`].
+    /// [`CaError::Request`] if the request is malformed, not self-signed or not ECDSA P-256. The other errors are those
+    /// of [`CertificateAuthority::issue_server`].
     pub fn issue_member(
         &self,
         request_der: &[u8],

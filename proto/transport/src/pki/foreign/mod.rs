@@ -24,7 +24,7 @@ pub struct ForeignAuthority {
     pub agency: AgencyName,
     /// The CA certificate as PEM, or several during a rotation.
     pub ca_pem: String,
-    /// The name that the node's certificate must carry.
+    /// The subject alternative name (a URI or DNS name) that the node's certificate must contain.
     pub name: ForeignName,
     /// The CA's revocation lists as PEM, if any. An unusable or expired list rejects all of the agency's certificates.
     pub crl_pem: Option<String>,
