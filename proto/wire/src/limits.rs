@@ -17,7 +17,7 @@ pub const MAX_WAITING_JOBS: usize = 128;
 pub const MAX_TRAINING_JOBS: u32 = 16;
 /// Maximum size of a dataset card, in bytes of canonical JSON.
 pub const MAX_CARD_BYTES: usize = 128 * 1024;
-/// Maximum size of the policy limits that an agency publishes for all of its datasets, in bytes of JSON.
+/// Maximum size of the policy limits that an agency publishes for all of its datasets combined, in bytes of JSON.
 pub const MAX_LIMITS_BYTES: usize = 128 * 1024;
 /// Maximum number of datasets that a node may list as withdrawn.
 pub const MAX_WITHDRAWALS: usize = 1024;
@@ -42,9 +42,10 @@ pub const MAX_OFFER_BYTES: usize = MAX_MESSAGE_BYTES - 64 * 1024;
 pub const MAX_SECAGG_BYTES: usize = MAX_MESSAGE_BYTES - 64 * 1024;
 /// Maximum size of one chunk of a job's training state, in bytes.
 pub const MAX_STATE_CHUNK_BYTES: usize = 1024 * 1024;
-/// Maximum number of chunks of a state, which allows 8 GiB.
+/// Maximum number of chunks of a job's training state, which limits the state to 8 GiB.
 pub const MAX_STATE_CHUNKS: u32 = 8192;
-/// Maximum size of a round certificate, in bytes. It is enough for a thousand signatures with their signers.
+/// Maximum size of a round certificate, in bytes. It is enough for a signature and a node index from each member of the
+/// largest roster.
 pub const MAX_CERTIFICATE_BYTES: usize = 256 * 1024;
 /// Maximum length of an enrolment token, in characters.
 pub const MAX_TOKEN_CHARS: usize = 1024;

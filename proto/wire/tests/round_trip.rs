@@ -401,7 +401,8 @@ fn control_requests_round_trip_and_enforce_their_limits() {
     assert_eq!(v1::RevokeReply::from(parsed), revoked);
     let serial = control::Serial::new("7F:00").unwrap();
     assert_eq!(revoke("", "7f00"), Ok(control::Revoke::Certificate(serial)));
-    // Invalid requests: neither field, both fields, a serial that is not hexadecimal, and an overlong serial.
+    // Invalid requests: neither `member` nor `serial`, both of them, a serial that is not hexadecimal, and an overlong
+    // serial.
     for (member, serial) in [("", ""), ("north", "7f"), ("", "xyz"), ("", &"7".repeat(41))] {
         assert!(revoke(member, serial).is_err(), "{member} {serial}");
     }
@@ -429,7 +430,8 @@ fn the_catalogue_round_trips_and_its_bounds_hold() {
         assert_eq!(control::CatalogueSearch::try_from(wire), Ok(search));
     }
     let long = "x".repeat(257);
-    // Invalid requests: two names that are not AGENCY/DATASET, both fields, a line break, and overlong search text.
+    // Invalid requests: two names that are not AGENCY/DATASET, both `words` and `dataset`, a line break, and overlong
+    // search text.
     for (words, dataset) in
         [("", "nih"), ("", "nih/a/b"), ("x", "nih/a"), ("a\nb", ""), (long.as_str(), "")]
     {

@@ -15,7 +15,7 @@ use super::runner::{Runner, Stream};
 use super::setting::audit_rng;
 use super::statistics::normal_cdf;
 
-/// Candidate fractions of the canaries to guess. One is chosen before the release is made.
+/// Candidate fractions of the canaries whose inclusion is guessed. One fraction is chosen before the release is made.
 const GUESS_FRACTIONS: [f64; 8] = [0.02, 0.05, 0.1, 0.2, 0.3, 0.5, 0.75, 1.0];
 
 impl Runner<'_> {

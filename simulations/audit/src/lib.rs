@@ -179,8 +179,8 @@ pub fn add_compact(
 /// Returns a copy of `statement` that includes the audit's lower bound.
 ///
 /// # Errors
-/// If the statement does not verify, is about another release than the one audited, or is refuted by
-/// the bound.
+/// If the statement does not verify, describes a training release other than the one audited, or is refuted by the
+/// bound.
 pub fn annotate_statement(
     statement: &PrivacyStatement,
     subject: &Subject,

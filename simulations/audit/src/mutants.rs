@@ -18,7 +18,7 @@ use super::runner::BACKGROUND_RECORDS;
 pub enum Mutant {
     /// One honest node adds no noise.
     ShareMissing,
-    /// Every node's noise share is divided by the square root of the number of honest nodes once too often.
+    /// The standard deviation of every node's noise share is too small by a factor of `sqrt(honest nodes)`.
     SharesTooSmall,
     /// The noise has half the planned standard deviation.
     HalfSigma,
@@ -26,7 +26,7 @@ pub enum Mutant {
     NoClip,
     /// The sum is divided by the size of the batch that was drawn, not by a constant.
     MeanForSum,
-    /// The noise of one round is added in the next one too.
+    /// Each odd-numbered round reuses the noise of the preceding round.
     NoiseReused,
     /// The noise of the first round is added in every round.
     NoiseFrozen,
@@ -52,7 +52,7 @@ pub enum Mutant {
     RoundingShared,
     /// Compact encoding: the noise is calibrated to the clip norm and ignores the rounding error.
     RoundingUncounted,
-    /// Files: a row with an unclosed quotation mark swallows all later rows.
+    /// Files: a row with an unclosed quotation mark is dropped together with all later rows.
     RowsSwallowed,
     /// Files: a missing number is taken from the row above.
     MissingFilled,

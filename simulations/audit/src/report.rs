@@ -92,7 +92,7 @@ pub struct Claim {
     pub sensitivity: f64,
     /// The job's delta.
     pub delta: f64,
-    /// The accountant's epsilon of one release at that delta.
+    /// The accountant's epsilon of one release at the job's delta.
     pub epsilon_one_release: f64,
 }
 

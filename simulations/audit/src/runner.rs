@@ -15,7 +15,7 @@ use super::setting::{Setting, Subject, audit_rng};
 use super::statistics::{chi_square_p, gaussian_epsilon, normal_critical_value};
 use super::{AUDIT_DELTA, CONFIDENCE, Effort, SIGNIFICANCE_PER_CHECK};
 
-/// A noise multiplier small enough for the sum to be read through the noise.
+/// A noise multiplier small enough that the noisy sum is close to the true sum.
 pub(super) const FAINT_NOISE_MULTIPLIER: f64 = 0.02;
 
 /// Number of background records beside the canary.
@@ -208,7 +208,8 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Measures the largest change that one record causes when both sums are rounded with the same randomness.
+    /// Measures the largest change that one record causes when the sums with and without it are rounded with the same
+    /// randomness.
     fn check_rounded_shift(
         &mut self,
         setting: &mut Setting,

@@ -167,7 +167,7 @@ fn shifts_per_record(setting: &mut Setting) -> Result<Vec<f64>, SimulationError>
     Ok(record_shifts)
 }
 
-/// Recovers a node's sample from a release. Returns `None` if no whole number of records explains the sum.
+/// Recovers a node's sample from a release. Returns `None` if no possible sample of records would give this sum.
 fn decode_sample(release: &[f64], record_shifts: &[f64], node: usize) -> Option<SampledUnits> {
     let count = |input: usize| -> Option<u64> {
         let count = release.get(input)? / record_shifts.get(input)?;

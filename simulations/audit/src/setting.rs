@@ -202,7 +202,8 @@ impl Setting {
         &self.release
     }
 
-    /// The accountant's epsilon of one release, against the aggregator with the tolerated colluders.
+    /// The accountant's epsilon of one release, against an aggregator that colludes with the maximum tolerated number
+    /// of agencies.
     ///
     /// # Errors
     /// If the accountant cannot compute epsilon.

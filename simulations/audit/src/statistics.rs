@@ -21,7 +21,7 @@ pub fn chi_square_p(statistic: f64, degrees_of_freedom: f64) -> f64 {
     }
 }
 
-/// One-sided p-value of a chi-square statistic: how often a fit is as bad as this or worse.
+/// One-sided p-value of a chi-square statistic: the probability of a statistic at least this large.
 #[must_use]
 pub fn chi_square_upper_p(statistic: f64, degrees_of_freedom: f64) -> f64 {
     match ChiSquared::new(degrees_of_freedom) {
@@ -122,7 +122,8 @@ mod tests {
 
     #[test]
     fn clopper_pearson_known_values() {
-        // Standard tables: 5 of 20 at 95 %, two-sided: 0.0866 to 0.4910; 0 of 20: at most 0.1684.
+        // In standard tables, the two-sided 95 % interval is 0.0866 to 0.4910 for 5 hits in 20 trials, and 0 to 0.1684
+        // for no hits in 20 trials.
         assert!((probability_at_least(5, 20, 0.025) - 0.08657).abs() < 1e-4);
         assert!((probability_at_most(5, 20, 0.025) - 0.49105).abs() < 1e-4);
         assert!((probability_at_most(0, 20, 0.025) - 0.16843).abs() < 1e-4);

@@ -12,19 +12,22 @@ use tributary_federation::tables::user_tables::TableFormat;
 /// The options of `simulate new`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// The table: CSV, JSON lines or fixed-width text (also in gzip or zip), Excel, Parquet, or a folder of Parquet files.
+    /// Path of the table: a CSV, JSON lines, fixed-width text, Excel or Parquet file, or a folder of Parquet files. The
+    /// three text formats may be compressed with gzip or zip.
     #[arg(value_name = "TABLE")]
     pub table: PathBuf,
-    /// The column to predict. With --base, the column of texts, answers or conversations, unless it has a conventional
-    /// name such as `text` or `messages`.
+    /// The column to predict. With --base, the column of texts, answers or conversations to fine-tune on; --target may
+    /// then be omitted if that column has a conventional name such as `text` or `messages`.
     #[arg(long, value_name = "COLUMN", required_unless_present = "base")]
     pub target: Option<String>,
-    /// Tune this pretrained language model: a name on the Hugging Face hub, or a folder. TABLE may be a folder of documents.
+    /// The pretrained language model to fine-tune: its name on the Hugging Face hub, or the local folder that contains
+    /// it. With this option, TABLE may also be a folder of documents.
     #[arg(long, value_name = "MODEL", conflicts_with_all = [
         "duration", "positive", "kind", "exposure", "keep", "ignore", "category", "number", "keep_all", "family",
     ])]
     pub base: Option<String>,
-    /// With --base, the prompt that precedes each answer, with columns in braces: "Summarize: {report}".
+    /// With --base, the template of the prompt that precedes each answer. A column name in braces is replaced by the
+    /// row's value, as in "Summarize: {report}".
     #[arg(long, value_name = "TEXT", requires = "base")]
     pub prompt: Option<String>,
     /// With --base, the maximum tokens per record [default: 256, or 512 for conversations].
@@ -37,36 +40,40 @@ pub struct Options {
     /// With --duration, the value of the target that means that the event happened.
     #[arg(long, value_name = "VALUE", requires = "duration", allow_hyphen_values = true)]
     pub event: Option<String>,
-    /// The class whose probability is predicted [default: the one that means yes, or else the rarer one].
+    /// The positive class: the target value whose probability is predicted. All other classes count as negative
+    /// [default for a target with two classes: the one that means yes, or else the rarer one].
     #[arg(long, value_name = "VALUE", conflicts_with = "event", allow_hyphen_values = true)]
     pub positive: Option<String>,
-    /// The kind of target, if it is ambiguous.
+    /// How to interpret the target column. By default, this is inferred from the column's values.
     #[arg(long, value_name = "KIND",
         value_parser = PossibleValuesParser::new(Kind::NAMES).try_map(|kind| kind.parse::<Kind>()))]
     pub kind: Option<Kind>,
     /// For a count target, the column with the exposure, such as time at risk or population.
     #[arg(long, value_name = "COLUMN")]
     pub exposure: Option<String>,
-    /// The column whose values become agencies. By default, the rows are split at random among five agencies.
+    /// The column that names each row's simulated agency. The rows of very small sites may be distributed among the
+    /// other agencies. By default, the rows are split at random among five agencies.
     #[arg(long, value_name = "COLUMN")]
     pub site: Option<String>,
-    /// The column that identifies a person with several rows. The privacy unit is then the person.
+    /// The column of person identifiers, for a table in which a person can have several rows. The privacy unit is then
+    /// the person.
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// Use a column that would otherwise be left out. If COLUMN is the target, keep its rare classes and extreme
-    /// values. Repeatable.
+    /// Use a column as a feature even if it would be excluded automatically. If COLUMN is the target, keep its rare
+    /// classes and extreme values. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub keep: Vec<String>,
-    /// Leave a column out. Repeatable.
+    /// Exclude a column from the features. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub ignore: Vec<String>,
-    /// Read a column as a category, whatever its values are. Repeatable.
+    /// Treat a column as categorical, even if its values are numbers. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub category: Vec<String>,
     /// Read a column as numbers, and treat non-numeric cells as missing. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub number: Vec<String>,
-    /// Use every column that --ignore does not name, and keep every class of the target, however rare.
+    /// Apply --keep to every candidate feature column that --ignore does not name, and keep every class of the target,
+    /// however rare. The columns of --site, --person, --duration and --exposure do not become features.
     #[arg(long)]
     pub keep_all: bool,
     /// Epsilon of the privacy guarantee, or `none` to train without differential privacy.
@@ -75,10 +82,11 @@ pub struct Options {
     /// The model family [default: trees].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
-    /// Folder for job.toml, scenario.toml and decisions.json [default: named after the table].
+    /// Folder for job.toml, scenario.toml and decisions.json [default: tributary-NAME in the current folder, where NAME
+    /// is derived from the table's file name].
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Overwrite existing files.
+    /// Overwrite job.toml and scenario.toml if they already exist in the output folder.
     #[arg(long)]
     pub replace: bool,
     /// Format settings that cannot be detected from the file.

@@ -26,7 +26,8 @@ pub(super) fn agencies(site: Option<&Column>, rows: u64) -> Result<Vec<String>, 
     site.map_or_else(|| Ok(numbers.map(|number| format!("a{number:03}")).collect()), sites)
 }
 
-/// Names of agencies, one for each value of a column that has enough rows.
+/// Returns an agency name for each value of `site` that `SITE_LIMITS` admits, or for every value if it admits fewer
+/// than three.
 fn sites(site: &Column) -> Result<Vec<String>, String> {
     let site_values = site.by_frequency();
     if site_values.len() > MAX_SITE_VALUES {

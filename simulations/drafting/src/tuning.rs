@@ -1,6 +1,6 @@
 //! `simulate new --base`: drafts a job that tunes a pretrained language model on a table of texts.
 //!
-//! The job names columns only, so nothing in it depends on the texts.
+//! The job contains column names but no text from those columns, so nothing in it depends on the texts.
 
 use tributary_federation::error::{SimulationError, join_truncated};
 use tributary_federation::tables::text_table::TextTable;

@@ -42,7 +42,7 @@ pub enum WaitReason {
     Damaged,
 }
 
-/// Why a job that has begun runs no round at the moment.
+/// Why a started job is not currently running a round.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "code", rename_all = "kebab-case")]
 pub enum PauseReason {
@@ -98,7 +98,7 @@ impl PauseReason {
 pub enum EndReason {
     /// The job produced its result.
     Completed,
-    /// A user cancelled the job, closed its project or removed its submitter from the project.
+    /// A user cancelled the job, closed the job's project, or removed the job's submitter from the project.
     Cancelled,
     /// An agency refused the job before the first round.
     Refused(AgencyRefusal),

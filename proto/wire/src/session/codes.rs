@@ -50,7 +50,7 @@ codes! {
         PolicyDelta = "policy-delta",
         /// The job allows unmasking a sum with fewer survivors than the policy's minimum.
         PolicySurvivors = "policy-survivors",
-        /// The job tolerates fewer colluding nodes than the policy asks for.
+        /// The job tolerates fewer colluding nodes than the policy requires.
         PolicyCollusion = "policy-collusion",
         /// The policy does not allow this privacy mode.
         PolicyMode = "policy-mode",
@@ -66,7 +66,7 @@ codes! {
         BadManifest = "bad-manifest",
         /// The manifest's signature does not verify.
         BadSignature = "bad-signature",
-        /// The roster does not have this agency, or has another key for it.
+        /// The roster does not list this agency, or lists it with a different signing key.
         NotInRoster = "not-in-roster",
         /// A data steward has not yet approved the job.
         NotApproved = "not-approved",
@@ -84,15 +84,16 @@ codes! {
         PolicyRoster = "policy-roster",
         /// The agency's policy allows no rounds at this hour.
         OutsideHours = "outside-hours",
-        /// The dataset's terms of use exclude the purpose of the job's study. Only for jobs that name a study.
+        /// The dataset's terms of use exclude the purpose of the job's study. This code is sent only for jobs that name
+        /// a study.
         PolicyTerms = "policy-terms",
         /// The job names a study that the agency does not know, or that does not cover the job.
         UnknownStudy = "unknown-study",
-        /// The dataset has changed since the job started, and the job cannot continue with different data. Only for
-        /// jobs of manifest version 12 or later.
+        /// The dataset has changed since the job started, and the job cannot continue with different data. This code is
+        /// sent only for jobs of manifest version 12 or later.
         DatasetChanged = "dataset-changed",
-        /// The agency is not in the job's project, or the project does not cover the job. Only for jobs that name a
-        /// project.
+        /// The agency is not in the job's project, or the project does not cover the job. This code is sent only for
+        /// jobs that name a project.
         OutsideProject = "outside-project",
     }
 }
@@ -102,8 +103,9 @@ codes! {
     /// codes. Each is sent with a [fixed text](crate::reasons::released::detail_text) and reveals no more than that
     /// text.
     RefusalDetail {
-        /// The dataset cannot be read at the moment, whatever the job. With [`RefusalCode::SchemaMismatch`] the job goes on
-        /// without the agency; with [`RefusalCode::NotApproved`] the job waits.
+        /// The node currently cannot read the dataset, for a reason unrelated to the job. With
+        /// [`RefusalCode::SchemaMismatch`] the job goes on without the agency; with [`RefusalCode::NotApproved`] the
+        /// job waits.
         DatasetUnreadable = "dataset-unreadable",
         /// With [`RefusalCode::PolicyOperation`]: the policy demands a project, and the job names none.
         ProjectRequired = "project-required",
@@ -132,7 +134,8 @@ codes! {
 }
 
 impl RefusalDetail {
-    /// Whether this detail is a special case of `code`. With any other code it is ignored.
+    /// Whether this detail is a special case of `code`. A detail is ignored if it arrives with a code that it does not
+    /// refine.
     pub const fn refines(self, code: RefusalCode) -> bool {
         match self {
             Self::DatasetUnreadable => {
@@ -217,7 +220,8 @@ codes! {
     JobOutcome {
         /// All rounds are done and certified.
         Completed = "completed",
-        /// The job stopped for lack of survivors, quorum, attempts or budget.
+        /// The job stopped because it had too few survivors, reached no quorum, or exhausted its attempts or privacy
+        /// budget.
         Stopped = "stopped",
         /// Agencies refused the job before it started.
         Refused = "refused",

@@ -38,7 +38,7 @@ impl fmt::Debug for Secagg {
     }
 }
 
-/// The position of an agency's privacy budget ledger: its length and an identifier of its last entry.
+/// The position of an agency's privacy budget ledger: its number of entries and an identifier of its last entry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct LedgerMark {
     /// Number of ledger entries.

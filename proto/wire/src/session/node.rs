@@ -41,7 +41,8 @@ pub struct Hello {
     pub protocol_version: u32,
     /// The node's software version, for display.
     pub software_version: Text,
-    /// Datasets on offer: distinct names, at most [`crate::limits::MAX_DATASETS`].
+    /// The datasets that the node offers. Their names are distinct, and their number is at most
+    /// [`crate::limits::MAX_DATASETS`].
     pub datasets: Vec<Dataset>,
     /// The job in which the node is participating, if any.
     pub resume: Option<Resume>,
@@ -55,7 +56,8 @@ pub struct Hello {
     pub waiting_jobs: Vec<[u8; 32]>,
     /// Datasets that the agency has withdrawn, at most [`crate::limits::MAX_WITHDRAWALS`].
     pub withdrawals: Vec<Withdrawal>,
-    /// The length of the node's budget ledger and an identifier of its last entry. Older software omits this field.
+    /// The number of entries in the node's budget ledger and an identifier of its last entry. Older software omits this
+    /// field.
     pub ledger: Option<LedgerMark>,
     /// Number of concurrent training jobs that the node accepts, from 1 to [`crate::limits::MAX_TRAINING_JOBS`]. It is
     /// 1 for older software.
@@ -72,7 +74,7 @@ pub struct Withdrawal {
     pub dataset: DatasetName,
     /// Time of the withdrawal, in Unix seconds.
     pub unix_seconds: u64,
-    /// Ed25519 signature over agency, dataset and time.
+    /// Ed25519 signature over the agency's name, `dataset` and `unix_seconds`.
     pub signature: [u8; 64],
 }
 
@@ -92,7 +94,7 @@ pub struct StudyReply {
     pub study: [u8; 32],
     /// The answer.
     pub answer: StudyAnswer,
-    /// Expiry of the approval in Unix seconds, or 0 for other answers.
+    /// Expiry of the approval in Unix seconds, or 0 if `answer` is not an approval.
     pub until: u64,
     /// For a refusal, the data steward's message to the requester. Otherwise empty.
     pub message: Text,
@@ -103,7 +105,7 @@ pub struct StudyReply {
 pub struct Dataset {
     /// Its registered name.
     pub name: DatasetName,
-    /// The declared, public, constant number of records, at least 1.
+    /// The public record count that the agency declares for the dataset. It is constant, and at least 1.
     pub declared_records: u64,
     /// The hash of the dataset card, or `None` if there is no card or the node's software predates dataset cards.
     pub card: Option<[u8; 32]>,

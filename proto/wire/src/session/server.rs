@@ -48,8 +48,8 @@ pub struct StudyOffer {
     pub study: Vec<u8>,
     /// Ed25519 signature over the hash of `study`.
     pub signature: [u8; 64],
-    /// The reason why the study closed early, or `None` while it is open. It is sent only to a node that already has
-    /// the study.
+    /// The reason why the study closed early, or `None` while it is open. A closed study is sent only to a node that
+    /// has received the study before.
     pub ended: Option<Text>,
     /// The requester, or `None` from older software.
     pub requester: Option<Requester>,
@@ -66,7 +66,7 @@ pub struct Requester {
     pub details: Vec<PersonDetails>,
 }
 
-/// A user's contact details from one source. Unknown fields are empty.
+/// A user's contact details from one source. A field is empty if the source supplied no value for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PersonDetails {
     /// The issuer of the OpenID Connect provider that supplied the details, or empty if an operator entered them.
@@ -116,7 +116,7 @@ pub struct JobOffer {
     pub start: Option<JobStart>,
     /// The job's place in the order in which nodes reserve privacy budget and training slots. All nodes use the same
     /// order, which prevents deadlock: the lower rank goes first, and the lower job hash breaks ties. It is `None` for
-    /// queries and from older software.
+    /// queries, and in offers from an older aggregator.
     pub rank: Option<u64>,
     /// The submitter, or `None` from older software.
     pub requester: Option<Requester>,

@@ -36,7 +36,7 @@ const DEFAULT_HIDDEN_LAYERS: [u32; 1] = [32];
 pub enum BaselineModels {
     /// The job's own network, trained for a few passes. This isolates the cost of federation itself.
     SameNetwork,
-    /// The better of the job's network, trained to convergence, and boosted trees.
+    /// Train both the job's network (to convergence) and boosted trees, and use the one with the lower validation loss.
     #[default]
     Best,
 }
@@ -76,7 +76,7 @@ pub fn run(
     done: &(dyn Fn(usize, usize) + Sync),
 ) -> Result<Baselines, SimulationError> {
     let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
-    // The pooled group is the largest, so it starts first and does not finish long after the single agencies.
+    // The pooled group is the largest, so it starts first and does not finish long after the single-agency baselines.
     let single_agency_groups = all_agencies.iter().map(|index| vec![*index]);
     let groups: Vec<Vec<usize>> =
         [all_agencies.clone()].into_iter().chain(single_agency_groups).collect();

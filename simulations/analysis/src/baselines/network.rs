@@ -21,7 +21,8 @@ use super::validation::ValidationSplit;
 const BATCH_SIZE: usize = 256;
 /// Maximum passes over the records, unless the network is trained to convergence.
 const MAX_PASSES: u32 = 12;
-/// Passes without a better validation loss before training stops.
+/// Training stops after this many consecutive passes without a better validation loss. Training to convergence uses
+/// `CONVERGENCE_PATIENCE` instead.
 const PATIENCE: u32 = 2;
 /// Minimum steps per pass. Small tables are repeated to reach it.
 const MIN_STEPS: usize = 100;
@@ -103,11 +104,12 @@ impl Passes {
 pub(super) enum Recipe {
     /// Tabular classification, for a few passes.
     Table,
-    /// Tabular classification, until a smaller learning rate no longer helps.
+    /// Tabular classification, trained until lowering the learning rate no longer improves the validation loss.
     ToConvergence,
     /// Tabular regression.
     Regression,
-    /// Text: an agency's local training, repeated for this many rounds.
+    /// A language model. The fields are the settings of an agency's local training, and the maximum number of times to
+    /// repeat it.
     Language(LocalSpec, u32),
 }
 

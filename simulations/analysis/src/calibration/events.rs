@@ -9,7 +9,8 @@ use tributary_training::survival::follow_up::Intervals;
 pub(super) struct EventRate {
     pub(super) rate: f64,
     /// The effective sample size: the number of records still at risk divided by the survival probability (Peto et al.
-    /// 1977). It is 0 if every survivor was censored before the horizon, in which case the rate is uninformative.
+    /// 1977). It is 0 if all records that outlasted the last event were censored before the horizon, in which case the
+    /// rate is uninformative.
     pub(super) effective_records: f64,
 }
 

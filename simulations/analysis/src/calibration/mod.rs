@@ -112,7 +112,8 @@ impl Comparer {
         (vec![Mean::from_rate(outcome, self.compare(&pairs), 1)], self.curve(pairs))
     }
 
-    /// Returns the mean of every class, and the calibration curve of each record's most probable class.
+    /// Returns the mean predicted probability and observed frequency of every class, and the calibration curve of each
+    /// record's most probable class.
     fn compare_classes(
         self,
         column: &str,

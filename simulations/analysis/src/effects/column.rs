@@ -14,7 +14,7 @@ pub(super) const MAX_POINTS: usize = 20;
 /// block is an image or a signal.
 const MAX_BLOCK_WIDTH: u32 = 64;
 
-/// Maximum decimal places tried when recovering a number.
+/// Maximum decimal places tried when recovering a cell's original value from its scaled value.
 const MAX_DECIMALS: i32 = 9;
 
 /// A feature column, with its position in the dataset and in the model's inputs.
@@ -118,7 +118,7 @@ fn most_frequent(values: &[String], cells: &[(f32, usize)]) -> Vec<(Value, usize
     found.into_iter().map(|(_, at, value)| (Value::Category(value.clone()), at)).collect()
 }
 
-/// Returns the shortest decimal that scales to `cell`, which is most likely the table's original value.
+/// Returns the shortest decimal that `scale` maps to `cell`. That decimal is most likely the table's original value.
 fn recover_number(scale: &Scale, (min, max): (f64, f64), cell: f32) -> f64 {
     let exact = f64::from(scale.min_value_for(cell)).clamp(min, max);
     let rounded = (0..=MAX_DECIMALS).map(|decimals| {

@@ -27,7 +27,8 @@ const MAX_ROWS: usize = 2000;
 /// Minimum number of rows for a meaningful mean.
 const MIN_ROWS: usize = 100;
 
-/// Multiplications allowed for all predictions: 2 seconds at the measured 20 billion per second of one core.
+/// Limit on the total number of multiplications for all predictions. It corresponds to 2 seconds on one core, at the
+/// measured rate of 20 billion per second.
 const MAX_MULTIPLICATIONS: f64 = 4e10;
 
 /// Approximate cost of traversing one tree level, in multiplications.
@@ -128,7 +129,7 @@ pub fn measure(
     measure_with(&mut predictor, spec, &columns, (table, &sample))
 }
 
-/// Permutes each column in turn, then traces the curves of the most important ones.
+/// Permutes each column in turn, then computes the partial dependence curves of the most important ones.
 fn measure_with(
     predictor: &mut dyn Predictor,
     spec: &DataSpec,

@@ -91,7 +91,8 @@ pub fn add_planted(
     let tasks = tasks::all(&base_file, &files.mapping)?;
     let (mut checks, mut noise, mut units_in_both_parts) =
         (Vec::new(), PooledVariance::default(), 0);
-    // For each planted row and person: whether it moved a release on held-out data, and one on training data.
+    // For each planted row and person: whether it changed a release on held-out data (index 0), and whether it changed
+    // a release on training data (index 1).
     let mut detected_in_part = planted.each_ref().map(|paths| vec![[false; 2]; paths.len()]);
     for (task_index, task) in tasks.iter().enumerate() {
         progress("planted rows", task_index as u64, tasks.len() as u64);

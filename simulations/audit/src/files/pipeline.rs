@@ -118,7 +118,7 @@ fn write_modified_copy(
     Ok(copy)
 }
 
-/// Drops everything from the first line with an unclosed quotation mark.
+/// Removes the first line that has an unclosed quotation mark, and all lines after it.
 fn truncate_at_open_quote(bytes: &[u8]) -> Vec<u8> {
     let has_balanced_quotes =
         |line: &&[u8]| line.iter().filter(|byte| **byte == b'"').count() % 2 == 0;

@@ -22,8 +22,8 @@ const MAX_PERSONS_WITHOUT_NOISE: u64 = 5;
 /// Maximum number of values listed for one column.
 const MAX_VALUES: usize = 10_000;
 
-/// Maximum number and total bytes of the values of all columns. They keep the job within the limits on model inputs and
-/// file size.
+/// Maximum number of listed category values and their maximum size in bytes, both summed over all columns. These maxima
+/// keep the job within the limits on model inputs and file size.
 const MAX_TOTAL: (usize, usize) = (80_000, 800_000);
 
 /// How many persons must share a class or a category value before the job lists it.
@@ -70,7 +70,8 @@ pub(crate) fn feature(column: &Column, threshold: Threshold) -> Option<FeatureSp
     (!values.is_empty()).then(|| FeatureSpec::Category { column: column.name.clone(), values })
 }
 
-/// Shortens the longest lists until the job fits its limits, sorts the values, and reports those that are not listed.
+/// Shortens the longest lists until the job fits its limits, sorts the values, and reports the values that are not
+/// listed.
 pub(crate) fn finish(
     features: &mut [(&Column, FeatureSpec)],
     threshold: Threshold,

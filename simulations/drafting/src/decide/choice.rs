@@ -140,8 +140,8 @@ pub(crate) fn feature(
     })
 }
 
-/// Leaves out columns that are empty or constant, or that contain dates, free text, or words among numbers with decimal
-/// commas.
+/// Leaves out columns that are empty or constant, that contain dates or free text, or that mix non-numeric cells with
+/// numbers written with a decimal comma.
 fn check_content(column: &Column, is_numeric: bool, threshold: Threshold) -> Result<(), LeftOut> {
     if column.present() == 0 {
         return Err(LeftOut::new("is empty", false));

@@ -169,7 +169,7 @@ fn are_counts(column: &Column, numbers: &Measurements) -> bool {
         && numbers.min == 0.0
         && numbers.max >= (COUNT_TAIL * mean).max(MIN_LARGEST_COUNT)
         && mean < MAX_MEAN_COUNT
-        // Counts take the values 1, 2 and 3, whereas categorical codes skip numbers.
+        // A column of counts contains each of 1, 2 and 3, whereas categorical codes often have gaps.
         && [1.0, 2.0, 3.0].into_iter().all(contains_number)
 }
 

@@ -17,16 +17,17 @@ const MIN_Z_SCORE: f64 = 5.0;
 /// explain. For a measurement, the fraction is near 1.
 const MAX_ORDERED_SHARE: f64 = 0.5;
 
-/// Value frequencies count as smooth if those of distant values differ this many times as much as those of adjacent
-/// values. The ratio is about 3 for bank balances, 1 for shuffled codes, and up to 1.6 for codes numbered by first
-/// appearance.
+/// Value frequencies count as smooth if those of distant values differ more than this many times as much as those of
+/// adjacent values. The ratio is about 3 for bank balances, 1 for shuffled codes, and up to 1.6 for codes numbered by
+/// first appearance.
 const SMOOTH_FREQUENCIES: f64 = 1.7;
 
 /// Codes that are numbered in order of frequency have smooth frequencies, as a column of counts does. A column with
 /// smooth frequencies is therefore still tested for being such codes if it has at least this many distinct values.
 const MIN_RANKED_VALUES: usize = 100;
 
-/// Codes such as diagnoses are typically at least this many units of their last digit apart.
+/// A numeric target may hold codes, such as diagnoses, only if the median gap between adjacent values is at least this
+/// large, in units of the last decimal place.
 const MIN_CODE_SPACING: f64 = 20.0;
 
 /// Maximum number of target classes against which a column is tested. The most frequent are chosen.
@@ -115,7 +116,7 @@ fn varies_erratically(sorted_pairs: &[(f64, f64)], score: impl Fn(f64) -> f64) -
     let term_variance = terms.iter().map(|term| (term - 1.0 - excess).powi(2)).sum::<f64>() / count;
     let is_significant = excess > MIN_Z_SCORE * (3.0 / count).sqrt()
         && excess > MIN_Z_SCORE.min(0.45 * count.sqrt()) * (term_variance / count).sqrt();
-    // The sum of squares between groups, less what chance contributes.
+    // The sum of squares between groups, minus its expected value under chance alone.
     let explained = |groups: &[(f64, f64)]| {
         groups.iter().map(|(sum, rows)| (sum - mean * rows).powi(2) / rows - variance).sum::<f64>()
     };

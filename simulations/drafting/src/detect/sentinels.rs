@@ -49,7 +49,7 @@ pub(crate) struct Measurements {
 }
 
 impl Measurements {
-    /// Separates the sentinels of a column from its other numbers. With `None`, every number is kept.
+    /// Separates the sentinels of a column from its other numbers. If `strictness` is `None`, every number is kept.
     pub fn new(column: &Column, strictness: Option<Strictness>) -> Self {
         let numbers = &column.numbers;
         let mut sorted: Vec<f64> = column
@@ -128,7 +128,7 @@ pub(crate) fn count_of_rows(rows: u64) -> String {
     format!("{} {}", format_thousands(rows), if rows == 1 { "row" } else { "rows" })
 }
 
-/// A number in plain digits, or with an exponent if those would be too many.
+/// Formats a number in decimal notation, or in scientific notation if the decimal form would be too long.
 fn format_number(number: f64) -> String {
     let plain = number.to_string();
     if plain.len() > 24 { format!("{number:e}") } else { plain }
@@ -166,8 +166,8 @@ fn negative_codes(lowest: &[(f64, u64)]) -> usize {
     if negative < lowest.len() && lowest.iter().take(negative).all(is_code) { negative } else { 0 }
 }
 
-/// How many of the lowest values are the survey codes -7, -8 and -9, in a column whose other numbers are not negative. A
-/// measurement that reaches -7 would have values between there and 0.
+/// How many of the lowest values are the survey codes -7, -8 and -9, in a column whose other numbers are not negative.
+/// A measurement that reaches -7 would also have values between -7 and 0.
 fn small_negative_codes(lowest: &[(f64, u64)]) -> usize {
     let is_code = |(number, rows): &&(f64, u64)| [-9.0, -8.0, -7.0].contains(number) && *rows > 1;
     let codes = lowest.iter().take_while(is_code).count();

@@ -82,7 +82,8 @@ pub(crate) struct Column {
     pub numbers: Numbers,
     /// Number of non-numeric cells, including `yes` and `no`.
     pub texts: u64,
-    /// False if there were too many distinct values. The first ones are then counted exactly and later ones not at all.
+    /// False if there were too many distinct values. Values first seen before the limit was reached then have exact
+    /// counts, and the other values are not recorded.
     pub has_all_values: bool,
     /// Cells of the same randomly chosen rows in every column.
     pub sample: Vec<SampledCell>,
@@ -318,7 +319,8 @@ impl Column {
         (self.number_codes, self.spelling_codes, self.word_codes) = Default::default();
     }
 
-    /// Changes the profile as if each word had been the number that `number_of` returns for it, or else missing.
+    /// Changes the profile as if each word had been the number that `number_of` returns for it, or a missing value if
+    /// it returns `None`.
     pub fn replace_words(&mut self, number_of: impl Fn(&str) -> Option<f64>) {
         for value in self.values.iter_mut().filter(|value| value.content == Content::Word) {
             value.content = number_of(&value.text).map_or(Content::MissingMarker, Content::Number);

@@ -35,7 +35,8 @@ pub struct Canaries {
     /// Number of canaries for each entry of `repeats`.
     #[serde(default = "default_count")]
     pub count: usize,
-    /// For each entry `n`, `count` canaries are planted, each `n` times in the texts of a single agency.
+    /// Repetition counts. For each entry `n`, `count` distinct canaries are generated, and each of them is inserted `n`
+    /// times into one agency's texts.
     #[serde(default = "default_repeats")]
     pub repeats: Vec<usize>,
 }

@@ -18,7 +18,7 @@ pub enum Defence {
     /// Assigns agencies to random groups in each round, and updates the model by the coordinate-wise median of the
     /// group means (Velicheti, Xia and Koyejo 2021, "Secure Byzantine-robust distributed learning via clustering"; the
     /// median is that of Yin et al. 2018, "Byzantine-robust distributed learning: towards optimal statistical rates").
-    /// It is robust while fewer than half of the groups contain attackers.
+    /// The median is robust as long as fewer than half of the groups contain attackers.
     MedianOfGroups {
         /// Number of groups.
         groups: usize,

@@ -45,7 +45,7 @@ pub struct Fault {
     pub agency: String,
     /// The round in which the agency crashes.
     pub from_round: u32,
-    /// The first round in which the agency participates again.
+    /// The first round in which the agency participates again. If omitted, the crash is permanent.
     #[serde(default)]
     pub to_round: Option<u32>,
 }
@@ -54,7 +54,7 @@ pub struct Fault {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
-    /// Add the vectors without masks. Masks cancel in a sum, so the result is bit-identical.
+    /// Add the vectors without masks. Masks cancel in a sum, so the result is bit-identical to that of `full`.
     #[default]
     Sums,
     /// Run the full secure aggregation protocol, as real agencies do.

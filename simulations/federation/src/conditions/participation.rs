@@ -10,7 +10,7 @@ use tributary_job::{JobSpec, Plan};
 
 use crate::draws::{stream, uniform, uniform_below};
 
-/// Maximum expected number of rounds per job in which dropouts leave too few survivors.
+/// Limit on a job's expected number of failed rounds. A round fails if dropouts leave too few survivors.
 const MAX_EXPECTED_FAILED_ROUNDS: f64 = 1e-3;
 
 /// Minimum adaptivity constant `tau` of a server optimiser.

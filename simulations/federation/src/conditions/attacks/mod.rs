@@ -45,10 +45,11 @@ pub enum AttackKind {
         trigger: Vec<(String, String)>,
         /// The class that the model should predict for records with the trigger.
         target: u32,
-        /// Share of an attacker's records that are changed.
+        /// Fraction of an attacker's records that get the trigger and the label `target`.
         poisoned: f64,
     },
-    /// The attacker's vector is multiplied, so that it outweighs the others (Bagdasaryan et al. 2020, section 4.2).
+    /// The attacker's vector is multiplied by `factor`, so that it outweighs the other agencies' vectors (Bagdasaryan
+    /// et al. 2020, section 4.2).
     Scale {
         /// The multiplier. The default is the number of agencies divided by the number of attackers. That default
         /// replaces the shared model with the attackers' model once the honest updates are near zero.
