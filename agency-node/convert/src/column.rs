@@ -10,7 +10,8 @@ use crate::cells::{Cells, Type};
 use crate::dates::{self, Temporal};
 use crate::reader::{Labels, Variable};
 
-/// Names of SAS's built-in number and text formats. Any other non-date format needs a catalog.
+/// Names of SAS's built-in number and text formats. Any other non-date format is taken to be user-defined, and its
+/// value labels must come from a SAS catalog file.
 const SAS_PLAIN_FORMATS: [&str; 24] = [
     "", "$", "$CHAR", "$F", "$HEX", "$UPCASE", "BEST", "BESTD", "COMMA", "COMMAX", "D", "DOLLAR",
     "DOLLARX", "E", "EURO", "EUROX", "F", "HEX", "NEGPAREN", "NUMX", "PERCENT", "PERCENTN", "SSN",
@@ -26,11 +27,13 @@ pub(crate) struct Column {
     temporal: Option<Temporal>,
     /// Value labels, keyed by their code as text. Labels of missing-value codes are omitted.
     labels: HashMap<String, String>,
-    /// Inclusive `(low, high)` ranges of the values that the file declares missing. An open end is null.
+    /// Inclusive `(low, high)` ranges of the values that the file declares missing. A bound is null if the range is
+    /// unbounded on that side.
     missing_ranges: Vec<(Value, Value)>,
     /// A SAS format whose labels were not found.
     unknown_format: Option<String>,
-    /// Running counts of cells with a label, cells without one, and dates outside the years 1 to 9999.
+    /// The number of cells so far that have a value label. `unlabelled` counts the cells without one, and
+    /// `invalid_dates` the dates outside the years 1 to 9999.
     labelled: u64,
     unlabelled: u64,
     invalid_dates: u64,
@@ -72,7 +75,7 @@ impl Column {
                 None => column.unknown_format = Some(name),
             }
         }
-        // In a numeric column a code that is a letter labels a special missing value, such as `.a`.
+        // In a numeric column, a letter code denotes a special missing value, such as `.a`, so its label is dropped.
         let is_value = |code: &Value| {
             code.is_string() == (storage_type == Type::Text) && !column.is_missing(code)
         };

@@ -124,7 +124,8 @@ impl Temporal {
     /// Converts `number` to milliseconds since 1970-01-01 (since midnight for a time). Returns `None` outside the years
     /// 1 to 9999.
     fn millis(self, number: f64) -> Option<i64> {
-        // Casts saturate, and the checked operations then fail.
+        // A huge number saturates when it is cast to an integer. The checked arithmetic or the final range check then
+        // gives `None`.
         let to_unix_millis =
             |origin: i64, millis: f64| (millis.round() as i64).checked_add(origin * MILLIS_PER_DAY);
         let millis = match self {

@@ -39,31 +39,33 @@ impl ConvertError {
 #[allow(missing_docs, reason = "clap would show it as the description of the command")]
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// A .sas7bdat, .xpt, .dta, .sav, .zsav or .por file, or one of them in gzip or zip.
+    /// The file to convert: .sas7bdat, .xpt, .dta, .sav, .zsav or .por, optionally compressed with gzip or zip.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// The file to write, .parquet or .csv [default: FILE's name with .parquet].
+    /// The file to write, .parquet or .csv [default: FILE with its extension changed to .parquet].
     #[arg(long, value_name = "OUT")]
     pub out: Option<PathBuf>,
     /// Replace OUT atomically if it exists, keeping its permissions.
     #[arg(long)]
     pub replace: bool,
-    /// The SAS catalog with the value labels [default: FILE's name with .sas7bcat, or formats.sas7bcat beside it].
+    /// The SAS catalog with the value labels [default: FILE with its extension changed to .sas7bcat if that exists,
+    /// otherwise formats.sas7bcat in FILE's folder].
     #[arg(long, alias = "catalogue", value_name = "FILE.sas7bcat")]
     pub catalog: Option<PathBuf>,
-    /// Keep the codes of these columns instead of their value labels.
+    /// In these columns, keep the stored codes instead of replacing them with their value labels.
     #[arg(long, value_name = "COLUMN,..", value_delimiter = ',')]
     pub codes: Vec<String>,
-    /// Keep the codes of all columns.
+    /// In all columns, keep the stored codes instead of replacing them with their value labels.
     #[arg(long, conflicts_with_all = ["codes", "catalog"])]
     pub no_labels: bool,
-    /// The file's text encoding, such as windows-1252, if it declares none or a wrong one.
+    /// The text encoding of FILE, such as windows-1252. Needed if FILE declares no encoding or the wrong one.
     #[arg(long, value_name = "NAME")]
     pub encoding: Option<String>,
-    /// The file to convert in a zip archive that has several.
+    /// The name of the archive member to convert, if FILE is a zip archive with several data files.
     #[arg(long, value_name = "NAME")]
     pub member: Option<String>,
-    /// The Python interpreter that has pyreadstat [default: python3 beside this program, or else on the PATH].
+    /// The Python interpreter that has pyreadstat [default: python3 in this program's folder, or else python3 on the
+    /// PATH].
     #[arg(long, value_name = "PROGRAM", env = "TRIBUTARY_PYTHON")]
     pub python: Option<PathBuf>,
 }

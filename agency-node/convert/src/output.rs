@@ -91,7 +91,8 @@ impl Output {
         }
     }
 
-    /// Renames the file into place, with the group and mode of the file that it replaces, or else of `original`.
+    /// Renames the file into place, with the group and mode of the file that it replaces. If it replaces no file, it
+    /// gets those of the input file `original`.
     pub(crate) fn finish(self, original: &Path) -> Result<(), ConvertError> {
         let Self { path, temporary, writer } = self;
         let finish = || -> Result<(), Box<dyn Error>> {

@@ -49,7 +49,7 @@ pub(crate) struct Variable {
     /// The display format, such as `DATE9` or `%td`.
     pub(crate) format: String,
     pub(crate) labels: Labels,
-    /// Inclusive ranges of SPSS's user-missing values. An open end is null.
+    /// Inclusive ranges of SPSS's user-missing values. A bound is null if the range is unbounded on that side.
     pub(crate) missing: Vec<(Value, Value)>,
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Starts the first Python that has pyreadstat, and reads the metadata.
+    /// Starts the script with the first of `interpreters` that has pyreadstat, and reads the metadata.
     pub(crate) fn start(
         input: &Input,
         options: &Options,

@@ -84,7 +84,7 @@ pub enum DataError {
     MissingColumn {
         /// The column of the specification.
         column: String,
-        /// The closest column of the header, if any is close.
+        /// The column name in the header that is most similar to the missing one, if any is similar.
         nearest: Option<String>,
     },
     /// A required column is not in the header, but its name appears on a later line.

@@ -62,7 +62,7 @@ pub(crate) struct SplitKeyGenerator {
 }
 
 impl SplitKeyGenerator {
-    /// Returns the split key of the next record with this content, as a fraction of 2^32.
+    /// Returns the split key of the next record with this content. A key `k` represents the fraction `k / 2^32`.
     pub(crate) fn next_key(&mut self, content: &[u8]) -> u32 {
         let mut key = [0; 16];
         key.copy_from_slice(&digest(&SHA256, content).as_ref()[..16]);
@@ -75,8 +75,8 @@ impl SplitKeyGenerator {
     }
 }
 
-/// 64-bit FNV-1a (Fowler, Noll, Vo) with a final mix, as a fraction of 2^32. Jobs of manifest version 1 use it directly
-/// as the split key, so identical records share a key.
+/// 64-bit FNV-1a (Fowler, Noll, Vo) with a final bit-mixing step, reduced to 32 bits. Jobs of manifest version 1 use it
+/// directly as the split key, so identical records share a key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ContentHash(u64);
 
@@ -109,7 +109,7 @@ impl ContentHash {
 
 /// Returns whether a unit with this split key is held out when the holdout fraction is `share`.
 pub(crate) fn is_held_out(split_key: u32, share: f64) -> bool {
-    // A split key is a fraction of 2^32.
+    // A split key `k` represents the fraction `k / 2^32`.
     f64::from(split_key) < share * 4_294_967_296.0
 }
 

@@ -19,8 +19,8 @@ pub(super) struct Builder {
     dataset: Dataset,
     grouping: Option<Grouping>,
     texts: Option<WindowGrouping>,
-    /// The holdout split key of each record, if there is a person column. It is computed here because identifiers are
-    /// not retained.
+    /// The holdout split key of each record, if there is a person column. It is computed here because person
+    /// identifiers are not retained.
     split_keys: ChunkedRows<u32>,
 }
 

@@ -53,7 +53,7 @@ pub struct Dataset {
     /// The token windows grouped by source text, for a language model without a person column.
     texts: Option<Persons>,
     category_coverage: Vec<CategoryCoverage>,
-    /// The number of out-of-bounds cells of each feature, followed by that of a numeric label.
+    /// The number of out-of-bounds cells of each feature. If the label is numeric, its count comes last.
     clamped: Vec<u64>,
     /// The holdout split key of each record. With a person column the keys are computed while reading, and otherwise on
     /// first use, because many jobs have no holdout set.
@@ -132,8 +132,8 @@ impl Dataset {
         &self.category_coverage
     }
 
-    /// Returns the number of clamped cells for each feature in specification order, followed by that of a numeric
-    /// label.
+    /// Returns the number of clamped cells for each feature in specification order. If the label is numeric, its count
+    /// comes last.
     pub fn clamped(&self) -> &[u64] {
         &self.clamped
     }
@@ -211,7 +211,8 @@ impl Dataset {
         Some(rows.iter().map(exposure_of).collect())
     }
 
-    /// Returns the cells of a numeric or count label, scaled by the public bounds. The slice is empty for other labels.
+    /// Returns a record's numeric or count label, scaled by the public bounds, followed by the scaled exposure if the
+    /// label has one. The slice is empty for other labels.
     #[must_use]
     pub fn label_cells(&self, row: u32) -> &[f32] {
         self.label_range.map_or(&[], |range| self.scaled_label(row as usize, range))

@@ -19,8 +19,8 @@ use crate::table::cells::TypedRow;
 impl Dataset {
     /// Reads and checks a CSV file: one header line, comma separated, UTF-8 in the columns that the job uses. Numeric
     /// cells out of bounds are clamped, empty cells count as missing values, and an unlisted category value is encoded
-    /// as a one-hot vector of all zeros. Rows of a person beyond the specification's maximum are left out; the first
-    /// ones in file order are kept. `assets` are the public files that the specification may name.
+    /// as a one-hot vector of all zeros. If a person has more rows than the specification allows, the first ones in
+    /// file order are kept. `assets` are the public files that the specification may name.
     ///
     /// # Errors
     /// [`DataError`], which must not leave the agency.

@@ -40,8 +40,9 @@ impl Dataset {
         is_held_out(ContentHash::digest(&content), share)
     }
 
-    /// Sorts records, or texts if the dataset has them, by content rather than by position. Sums in this order are
-    /// bit-identical regardless of where identical units are in the table.
+    /// Sorts `units`, which are record indices (or text indices if the dataset groups token windows by text), by
+    /// content rather than by position. Sums in this order are bit-identical regardless of where identical units are in
+    /// the table.
     ///
     /// # Panics
     /// If there is no such record or text.
@@ -66,7 +67,7 @@ impl Dataset {
     /// Returns a hash of all split keys, which determine the holdout set for any fraction. It is independent of record
     /// order.
     ///
-    /// The hash must stay private, because it allows guesses about the table to be tested.
+    /// The hash must stay private, because anyone who knows it can check a guess of the table's content.
     pub fn split_keys_hash(&self) -> Vec<u8> {
         let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
         let mut keys: Vec<u32> = (0..self.len()).map(|row| keys.row(row)[0]).collect();

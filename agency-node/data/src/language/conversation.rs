@@ -224,7 +224,8 @@ impl ConversationEncoder {
         let part_of_byte: Vec<&ChatPart<'_>> =
             parts.iter().flat_map(|part| std::iter::repeat_n(part, part.text.len())).collect();
         let mark = |(token, span): (u32, std::ops::Range<usize>)| {
-            // Tokenizers that trim offsets give a token of spaces an empty span, located just after those spaces.
+            // Tokenizers that trim offsets give a token that consists of spaces an empty span, located just after those
+            // spaces.
             let start = if span.is_empty() { span.start.saturating_sub(1) } else { span.start };
             let covered = part_of_byte.get(start..span.end).unwrap_or_default();
             let is_injected =
@@ -243,7 +244,8 @@ mod tests {
     use super::*;
     use crate::language::prompts::tests::render_tokens;
 
-    /// Encodes a conversation by bytes and renders it, with input-only tokens in upper case and padding as `_`.
+    /// Encodes a conversation with the byte tokenizer and renders it, with input-only tokens in upper case and padding
+    /// as `_`.
     fn encode(
         context: usize,
         messages: &[(&str, &str)],

@@ -12,7 +12,7 @@ use tributary_job::spec::masked_token_count;
 
 use crate::language::tokens::{PADDING, read_token};
 
-/// A per-round value that seeds masking together with the window.
+/// A per-round value. The random seed for masking a token window is derived from this value and the window's content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Salt([u8; 32]);
 

@@ -14,8 +14,8 @@ use crate::language::token_file::{TextLayout, TokenizerFile};
 /// The value that fills a window after the end of its text.
 pub const PADDING: f32 = -1.0;
 
-/// Encodes an input-only token, which the model reads but never predicts, as `-2 - token`, which is distinct from
-/// `PADDING` and exact in `f32`.
+/// Encodes an input-only token (one that the model reads but never predicts) as `-2 - token`. This value is distinct
+/// from `PADDING` and exact in `f32`.
 pub fn input_only_token(token: u32) -> f32 {
     PADDING - 1.0 - token as f32
 }

@@ -20,16 +20,17 @@ pub(super) struct Fields {
     pub missing: Vec<String>,
     /// A filter expression. Only rows for which it is true are used.
     pub rows: Option<String>,
-    /// Whether jobs may use columns that have no rule; `keep` if left out.
+    /// Whether jobs may use source columns that have no rule under `columns`; `keep` if left out.
     #[serde(default)]
     pub unmapped: Unmapped,
     /// The file format that was detected at registration. `dataset add` writes this section.
     #[serde(default)]
     pub found: DetectedFormat,
-    /// Formats of source columns whose cells are ambiguous, by their names in the file.
+    /// How to parse source columns whose cells are ambiguous, such as `1,234` or `3/4/2020`. Each key is a column name
+    /// in the data file.
     #[serde(default)]
     pub written: BTreeMap<String, ColumnFormat>,
-    /// One rule per column of the job.
+    /// Rules that derive columns from those of the data file. Each key is the column name that jobs use.
     #[serde(default)]
     pub columns: BTreeMap<String, Column>,
 }
@@ -44,24 +45,26 @@ pub(super) struct File {
     pub delimiter: Option<char>,
     /// The text encoding, such as `windows-1252`, if the file is not UTF-8 and has no byte order mark.
     pub encoding: Option<String>,
-    /// The time zone for times that have an offset from UTC: `America/New_York`; UTC if left out.
+    /// The time zone, such as `America/New_York`, to which timestamps with a UTC offset are converted; UTC if left out.
     pub timezone: Option<String>,
-    /// The worksheet of an Excel workbook that has several.
+    /// The name of the worksheet to read, if an Excel workbook has several worksheets.
     pub sheet: Option<String>,
-    /// The file to read in a zip archive that has several.
+    /// The name of the file to read, if a zip archive contains several data files.
     pub member: Option<String>,
-    /// The fields of fixed-width text.
+    /// The name and position of each field of a fixed-width text file.
     pub layout: Option<Vec<Field>>,
-    /// Lines or rows above the header, or above the first record of fixed-width text.
+    /// Number of lines (in a worksheet, rows) to skip before the header. For fixed-width text, the number of lines to
+    /// skip before the first record.
     pub lines_above: Option<usize>,
     /// The quoting convention of a CSV file; inferred at registration if left out.
     pub quoting: Option<Quoting>,
-    /// The columns of a folder of Parquet files. Defaults to the columns that most rows have at registration.
+    /// The column names of a dataset that is a folder of Parquet files. By default, a column is included if, at
+    /// registration, the files that have it hold more than half of all rows.
     pub columns: Option<Vec<String>>,
     /// With `false`, registration infers no decimal marks, date patterns or boolean spellings: only declared ones
     /// apply.
     pub infer_formats: Option<bool>,
-    /// The shape to which the images of a folder are converted.
+    /// The size and number of colour channels to which the images of a folder are converted.
     pub picture: Option<Shape>,
 }
 
@@ -96,9 +99,9 @@ pub(super) struct DetectedFormat {
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DetectedPart {
-    /// The only worksheet of a workbook.
+    /// The name of the worksheet that was selected automatically at registration.
     pub sheet: Option<String>,
-    /// The only table of a zip archive.
+    /// The name of the file in the zip archive that was selected automatically at registration.
     pub member: Option<String>,
 }
 
@@ -117,24 +120,26 @@ pub enum Unmapped {
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Column {
-    /// The source column in the file.
+    /// The name of the source column in the data file. If neither this nor `expr` is set, the source column has the
+    /// same name as the rule.
     pub from: Option<String>,
     /// An expression over source columns, as an alternative to `from`.
     pub expr: Option<String>,
-    /// Additional missing-value codes for this column.
+    /// Missing-value codes for this column, in addition to those in the top-level `missing`.
     #[serde(default)]
     pub missing: Vec<String>,
     /// The date pattern of the source column.
     pub date: Option<String>,
     /// The first year of the 100-year window in which a two-digit year (`YY` in `date`) is interpreted.
     pub first_year: Option<u16>,
-    /// The decimal mark, `.` or `,`; the same setting as under `written`.
+    /// The decimal mark of the source column, `.` or `,`. It has the same meaning as `decimal` under `written`.
     pub decimal: Option<char>,
     /// A code table from source values to the values that jobs see.
     pub values: Option<BTreeMap<String, String>>,
-    /// The value for codes that are not in the table. Without this or `keep_others`, they become missing.
+    /// The value that replaces codes that `values` does not list. If neither this nor `keep_others` is set, such codes
+    /// are read as missing values.
     pub default: Option<String>,
-    /// Whether codes that are not in the table are kept unchanged.
+    /// Whether codes that `values` does not list are kept unchanged.
     #[serde(default)]
     pub keep_others: bool,
     /// A named unit conversion, such as `"F -> C"`.

@@ -1,4 +1,4 @@
-//! Missing-value codes, matched by text and, for numbers, by value in any notation.
+//! Missing-value codes. A cell matches a code if their texts are equal, or if both are the same number in any notation.
 
 use crate::source::{Cell, Number, Row};
 use tributary_value::number;

@@ -50,7 +50,7 @@ struct CodeTable {
     unlisted: UnlistedCodePolicy,
 }
 
-/// The treatment of a code that is not in the table.
+/// The treatment of a code that is not in the code table.
 #[derive(Debug, Clone)]
 enum UnlistedCodePolicy {
     Missing,
@@ -187,8 +187,8 @@ impl Rule {
         self.codes.is_some()
     }
 
-    /// Applies the rule to the cells of `row` at `positions` and writes the result to `out`, which is a row and a
-    /// position in it. Calls `on_unlisted` with a code that is not in the code table.
+    /// Applies the rule to the cells of `row` at `positions` and writes the result to `out`, which is the output row
+    /// and a cell position in that row. Calls `on_unlisted` with a code that is not in the code table.
     pub(super) fn apply(
         &self,
         row: &Row,

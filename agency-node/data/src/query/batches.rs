@@ -19,7 +19,8 @@ use crate::source::{Batch, Table};
 struct DecodedColumns {
     values: Vec<Vec<CellValue>>,
     counts: Vec<Vec<Counts>>,
-    /// Per code, the person's key (`None` without an identifier) and the person, who is looked up on first use.
+    /// For each dictionary code of the person column: the person's key (`None` if the cell has no identifier), and the
+    /// person's `PersonRef` (`None` until it is first needed).
     person_keys: Vec<(Option<PersonKey>, Option<PersonRef>)>,
 }
 

@@ -245,8 +245,9 @@ impl Texts {
         if text.is_empty() {
             return CellValue::Missing;
         }
-        // An invalid computed value is formatted like a literal text such as `NaN`, but is interpreted differently. If
-        // they shared a cache entry, one row could change how others are read.
+        // An invalid result of a mapping expression has the same text as a cell that literally contains, say, `NaN`,
+        // but the two are interpreted differently. If they shared a cache entry, one row could change how others are
+        // read.
         let is_cacheable = !is_invalid && text.len() <= MAX_CACHED_TEXT_BYTES;
         if let Some(value) = self.cache.get(text).filter(|_| is_cacheable) {
             return *value;

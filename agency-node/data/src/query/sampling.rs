@@ -15,8 +15,8 @@
 //! secret.
 //!
 //! Because a row may still be replaced, its result cell and summed values are buffered, and added to the sums at the
-//! end. A non-matching row also occupies a slot until a matching row needs it, and otherwise adds zeros. Neither memory
-//! nor time therefore reveals how many rows match.
+//! end. A non-matching row also occupies a buffer slot until a matching row replaces it. If it is never replaced, it
+//! adds zeros. Neither memory nor time therefore reveals how many rows match.
 
 use std::ops::Range;
 
@@ -80,7 +80,7 @@ struct TableSample {
     ranked_entries: Vec<u64>,
     /// Columns that the table sums.
     columns: Vec<usize>,
-    /// The values of those columns, row major. NaN means missing.
+    /// The sampled rows' values in `columns`, row major. NaN means missing.
     numbers: Vec<f64>,
 }
 
@@ -210,7 +210,8 @@ impl TableSample {
             let number = match row.get(*column) {
                 None | Some(CellValue::Missing) => f64::NAN,
                 Some(CellValue::Number(number)) => *number,
-                // For texts, only presence is counted.
+                // For a text, the sums depend only on whether it is missing, so any number other than NaN can represent
+                // it.
                 Some(CellValue::Listed(_) | CellValue::Other) => 0.0,
             };
             *stored = if replaces { number } else { *stored };

@@ -62,7 +62,8 @@ impl Vocabulary {
         self.0.token_to_id(name)
     }
 
-    /// The token that ends texts in a job without `data.text.end`, if the file has one of the usual names.
+    /// The token that ends texts in a job without `data.text.end`, if the vocabulary has a token named in
+    /// `END_TOKEN_NAMES`.
     pub fn default_end(&self) -> Option<u32> {
         END_TOKEN_NAMES.iter().find_map(|name| self.id(name))
     }
@@ -72,7 +73,7 @@ impl Vocabulary {
 #[derive(Debug)]
 pub(crate) struct TokenizerFile {
     tokenizer: tokenizers::Tokenizer,
-    /// For conversations, a copy that recognises special tokens in its input.
+    /// For conversations, a copy of the tokenizer that recognises special tokens in its input.
     special_token_aware: Option<tokenizers::Tokenizer>,
     layout: TextLayout,
     separator: u32,

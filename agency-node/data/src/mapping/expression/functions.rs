@@ -21,7 +21,7 @@ pub(crate) enum Function {
     Round,
     /// A reduction over several numbers, such as `min`.
     Reduce(fn(f64, f64) -> f64),
-    /// A component of a date, or missing if the date lacks it.
+    /// A component of a date, or missing if the value lacks that component, such as the hour of a date without a time.
     DatePart(fn(Moment) -> Option<f64>),
     /// The time from one date to another.
     DateDifference(fn(Moment, Moment) -> f64),
@@ -63,7 +63,7 @@ const FUNCTIONS: &[Signature] = &[
     Signature("weekday", Function::DatePart(|date| Some(date.weekday() as f64)), 1, 1),
     Signature("hour", Function::DatePart(|date| date.hour().map(f64::from)), 1, 1),
     Signature("days", Function::DateDifference(Moment::days_to), 2, 2),
-    // Whole years, as ages are counted.
+    // The number of completed years, as in a person's age.
     Signature("years", Function::DateDifference(|from, to| from.years_to(to) as f64), 2, 2),
     Signature("date", Function::Date, 2, 3),
     Signature("concat", Function::Concat, 1, 64),

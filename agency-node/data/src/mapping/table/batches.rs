@@ -66,7 +66,7 @@ impl MappedTable<'_> {
                 && let Some(input_column) =
                     input.columns.get_mut(*position).filter(|_| has_single_reader(position))
             {
-                // The column is unchanged and has no other reader, so it can be moved.
+                // The column is unchanged and nothing else reads it, so it can be moved instead of copied.
                 std::mem::swap(column, input_column);
                 continue;
             }

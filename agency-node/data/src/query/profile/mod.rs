@@ -98,7 +98,7 @@ pub struct Profile {
 
 /// Per-table context for profiling cells.
 pub(super) struct ProfileContext {
-    /// Whether the file format explicitly types its cells as text.
+    /// Whether the file format distinguishes text cells from numeric cells.
     is_typed: bool,
     zone: Zone,
     scratch: Vec<u8>,
@@ -214,8 +214,8 @@ impl Profile {
         self.has_date_only_table || (self.days.count > 0 && self.days.count == self.cells)
     }
 
-    /// Returns the first conventional missing-value marker, such as `NA`, if the column treats such markers as ordinary
-    /// values and also has empty cells.
+    /// Returns the lexicographically first of the conventional missing-value markers (such as `NA`) that occur in the
+    /// column, if the column treats such markers as ordinary values and also has empty cells.
     pub fn missing_markers(&self) -> Option<&[u8]> {
         let is_value =
             matches!(self.kind(), Kind::Texts { values: Some(_), numbers: None, days: None });
@@ -270,7 +270,8 @@ impl Profile {
                 Kind::Boolean
             }
             values => {
-                // `NA` is missing among numbers and dates, but a value among codes.
+                // `NA` means a missing value in a column of numbers or dates, but is an ordinary value in a column of
+                // codes.
                 let are_codes = (range.is_none() || self.has_numeric_codes) && days.is_none();
                 let markers = self.missing_markers.iter().filter(|_| are_codes);
                 let markers: Vec<String> =

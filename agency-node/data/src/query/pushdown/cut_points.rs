@@ -85,7 +85,7 @@ fn collect_filter_cuts(filter: &Filter, name: &str, cuts: &mut Vec<f64>) {
     }
 }
 
-/// Returns the lowest finite number that satisfies a monotonic predicate, or else infinity.
+/// Returns the lowest finite number that satisfies a monotonic predicate, or infinity if none does.
 fn first_number(holds: impl Fn(f64) -> bool) -> f64 {
     // The magnitudes of floats are ordered like their bit patterns.
     let number = |rank: i64| f64::from_bits(rank.unsigned_abs()).copysign(rank as f64);

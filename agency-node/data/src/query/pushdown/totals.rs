@@ -46,8 +46,8 @@ pub(super) struct Totals<'a> {
 
 /// A row's contribution to one sum. Column indices refer to the query.
 enum Term {
-    /// Counts the rows in which any of these columns is missing if `missing` is true, and otherwise the rows in which
-    /// none is.
+    /// If `missing` is true, counts the rows that lack a value in at least one of these columns. Otherwise counts the
+    /// rows that have a value in all of them.
     Count { columns: Vec<usize>, missing: bool },
     /// The product of the factors, or 0 if any is not a number. The second field is the product's index among the
     /// database's sums, or `None` if the product is constant within a group and the node computes it.

@@ -21,7 +21,7 @@ pub(super) struct Measures {
     factors: BTreeMap<(usize, u8), (Factor, ByCode<f64>)>,
     /// Number of stochastic roundings per row.
     roundings: usize,
-    /// Four random bytes per row and rounding, in row-major order.
+    /// Four random bytes for each stochastic rounding of each row, in row-major order.
     random: Vec<u8>,
     /// Number of roundings per row that have been done for the current batch.
     used: usize,

@@ -67,8 +67,8 @@ struct Table<'a> {
 
 /// A row's contribution to one sum.
 enum Term {
-    /// Counts the rows in which any of these columns is missing if `missing` is true, and otherwise the rows in which
-    /// none is.
+    /// If `missing` is true, counts the rows that lack a value in at least one of these columns. Otherwise counts the
+    /// rows that have a value in all of them.
     Count { columns: Vec<usize>, missing: bool },
     /// The product of these factors, or 0 if any is missing.
     Product(Vec<Factor>),
