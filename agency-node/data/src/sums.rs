@@ -4,8 +4,8 @@
 //! them all.
 
 /// Maximum rows in a microbatch, which is summed before it is added to the total. Tensor libraries receive every
-/// microbatch in this shape, padded with rows that contribute exact zeros, so that no kernel sees a shape that depends
-/// on the sample size.
+/// microbatch with exactly this many rows, padded with rows that contribute exact zeros, so that no kernel sees a shape
+/// that depends on the sample size.
 pub const MICROBATCH: usize = 256;
 
 /// Maximum rows that a node sums at a time, a multiple of the microbatch size. The group sums are then added, so that

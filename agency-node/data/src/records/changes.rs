@@ -23,7 +23,7 @@ const QUICK_ROWS: (u64, u64) = (20, 10_000);
 /// How much of a table is compared with its stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
-    /// The first rows, which takes a fraction of a second.
+    /// Only the first rows. This comparison takes a fraction of a second.
     FirstRows,
     /// All rows.
     Full,
@@ -93,7 +93,8 @@ impl Records {
         FormatChanges { changed, outliers }
     }
 
-    /// Reports files of a Parquet folder that are skipped, and stored columns that most rows no longer have.
+    /// Reports the skipped files of a Parquet folder, and the columns that were stored at registration but that most
+    /// rows no longer have.
     fn changed_folder(&self, options: ReadOptions) -> Option<String> {
         if !self.path.is_dir() {
             return None;

@@ -1,5 +1,5 @@
-//! The columns of a registered dataset, for writing its dataset card: their names, and statistics that must not be
-//! published.
+//! The names and statistics of a registered dataset's columns, which help its owner write the dataset card. The
+//! statistics must not be published.
 
 use super::Records;
 use crate::DataError;

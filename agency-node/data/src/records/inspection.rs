@@ -55,7 +55,8 @@ impl Records {
         })
     }
 
-    /// Builds the report with `report`, and checks the formats of `numeric_columns` in the same pass.
+    /// Builds the data quality report by calling `report`, and checks the formats of `numeric_columns` in the same
+    /// pass.
     fn inspect_by(
         &self,
         mut table: Box<dyn Table>,
@@ -81,8 +82,8 @@ impl Records {
             .flatten();
         let inputs = self.input_keys(numeric_columns);
         let is_input = |name: &str| inputs.contains(&column_key(name));
-        // An invalid JSON line does not affect the survey of the other lines.
-        // Ignore the defect if the table has no header, as in JSON Lines.
+        // Ignore a defective row if the table has no fixed columns (JSON lines), because an invalid JSON line does not
+        // affect the survey of the other lines.
         let first_defect = first_defect.filter(|_| table.names().is_some());
         let found = survey.map(|survey| match first_defect {
             Some(error) => Err(with_path(error)),

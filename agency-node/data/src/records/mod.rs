@@ -239,8 +239,8 @@ impl Records {
             return check(MappedTable::new(table, &self.mapping));
         }
         MappedTable::new(self.open()?, &self.mapping).select(&columns).map_err(with_file)?;
-        // Reject a file at this point if none of its columns can be read, such as Parquet with an unsupported
-        // compression.
+        // Reject a file at this point if none of its columns can be read, as in a Parquet file with an unsupported
+        // compression codec.
         let mut table = self.open()?;
         if let Some(names) = table.names() {
             select_all(table.as_mut(), names).map_err(with_file)?;
@@ -271,8 +271,8 @@ impl Records {
             return Ok(Findings::default());
         }
         if !self.mapping.has_detected_format() {
-            // The mapping stores no detected format, so keep only its delimiter and quoting, and detect the header and
-            // multi-line cells from the file.
+            // The mapping stores no detected format, so keep only the delimiter and quoting that it declares, and
+            // detect the header and multi-line cells from the file.
             let CsvDialect { delimiter, quoting, .. } = options.csv;
             options.csv = CsvDialect { delimiter, quoting, ..CsvDialect::default() };
         }

@@ -70,7 +70,7 @@ pub struct ColumnReport {
     pub column: String,
     /// Whether the feature is categorical.
     pub is_category: bool,
-    /// Whether the column is a training target in place of a label.
+    /// Whether this is a feature column that the job's model predicts, in place of a label column.
     pub is_target: bool,
     /// Cells that were read.
     pub cells: u64,
@@ -78,15 +78,15 @@ pub struct ColumnReport {
     pub missing: u64,
     /// Cells that are not finite numbers.
     pub non_numeric: u64,
-    /// The non-numeric cells that would be numbers with a decimal comma.
+    /// Number of non-numeric cells that would be numbers if the comma were read as a decimal mark.
     pub decimal_commas: u64,
-    /// The non-numeric or unlisted cells that derive from an invalid date.
+    /// Number of non-numeric or unlisted cells that derive from an invalid date.
     pub invalid_dates: u64,
-    /// Cells below the job's lower bound, which are clamped.
+    /// Number of cells below the job's lower bound, which are clamped.
     pub below: u64,
-    /// Cells above the job's upper bound, which are clamped.
+    /// Number of cells above the job's upper bound, which are clamped.
     pub above: u64,
-    /// Cells whose value the job does not list, which are encoded as all zeros.
+    /// Number of cells whose value the job does not list. Such cells are encoded as all zeros.
     pub unlisted: u64,
     /// The unlisted values.
     pub codes: Codes,

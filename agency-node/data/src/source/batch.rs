@@ -16,7 +16,7 @@ pub(crate) const MAX_BATCH_ROWS: usize = 4096;
 pub struct Batch {
     /// The number of readable rows, each of which has a code in every column.
     pub(crate) rows: usize,
-    /// The number of additional rows that have a [`Defect`](super::Defect) and no codes.
+    /// The number of rows, not included in `rows`, that have a [`Defect`](super::Defect) and no codes.
     pub(crate) defective: u64,
     /// The selected columns.
     pub(crate) columns: Vec<EncodedColumn>,
@@ -25,7 +25,7 @@ pub struct Batch {
 /// One dictionary-encoded column of a batch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct EncodedColumn {
-    /// The code of each row. The same cell may have several codes.
+    /// The dictionary code of each row. Equal cell values may have different codes.
     pub(crate) codes: Vec<u32>,
     /// Codes below this value keep their meaning from the previous batch.
     pub(crate) known_codes: usize,

@@ -1,5 +1,5 @@
-//! Column formats, which resolve ambiguous cells: `1,234` may be thousands or decimals, `3/4/2020` March or
-//! April, `f` false or female.
+//! Column formats, which resolve ambiguous cells: `1,234` may mean 1234 or 1.234, `3/4/2020` may be in March or April,
+//! and `f` may mean false or female.
 //!
 //! The format is declared, or inferred once at registration, and stored with the dataset. If it were inferred at every
 //! reading, one more record could change the value of all others, which would break the sensitivity bound.
@@ -16,7 +16,7 @@ use tributary_value::number::{parse_amount, parse_with_decimal_comma, parse_with
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ColumnFormat {
-    /// The decimal mark, `.` or `,`. The other character may separate thousands.
+    /// The decimal mark, `.` or `,`. Whichever of the two is not the decimal mark is accepted as a thousands separator.
     pub decimal: Option<char>,
     /// The date pattern, such as `M/D/YYYY` or `D-MON-YY`.
     pub date: Option<String>,

@@ -19,7 +19,7 @@ use super::column_key;
 pub enum ColumnType {
     /// Whole numbers.
     Whole,
-    /// Other numbers.
+    /// Numbers that may have a fractional part.
     Numbers,
     /// Dates or timestamps.
     Dates,

@@ -131,8 +131,8 @@ impl<R: Read> Read for Utf8Reader<R> {
     }
 }
 
-/// Returns whether non-UTF-8 text seems to use an MS-DOS code page. In Windows-1252, the bytes of DOS umlauts and
-/// accents are punctuation, which is not expected between two letters.
+/// Returns whether non-UTF-8 text seems to use an MS-DOS code page. In Windows-1252, the bytes that encode accented
+/// letters in MS-DOS are punctuation, which is not expected between two letters.
 pub(super) fn looks_like_dos(text: &[u8]) -> bool {
     text.windows(3).any(|letters| {
         matches!(letters, [first, 0x81 | 0x82 | 0x84 | 0x87 | 0x88 | 0x94, last]

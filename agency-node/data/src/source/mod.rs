@@ -71,8 +71,8 @@ pub enum Format {
 }
 
 impl Format {
-    /// Infers the format from the file name: `.parquet` and `.pq`, `.jsonl`, `.ndjson` and `.json`, `.xlsx` and
-    /// `.xlsm`, otherwise CSV. A final `.gz` or `.zip` is ignored.
+    /// Infers the format from the file name: Parquet (`.parquet`, `.pq`), JSON lines (`.jsonl`, `.ndjson`, `.json`),
+    /// Excel (`.xlsx`, `.xlsm`), or otherwise CSV. A final `.gz` or `.zip` is ignored.
     pub fn from_path(path: &Path) -> Self {
         let extension =
             unpacked_name(path).extension().and_then(|e| e.to_str()).unwrap_or_default();

@@ -29,8 +29,8 @@ impl Zone {
         let zone = match Moment::parse_instant(&format!("2000-01-01T00:00{name}")) {
             Some((_, Some(offset))) => TimeZone::fixed(offset).ok(),
             _ if name == "localtime" => TimeZone::local().ok(),
-            // The colon selects a file of the time zone database. Without it, `UTC+2` would be read as a POSIX rule,
-            // which means two hours behind UTC.
+            // A leading colon makes the parser look the name up in the time zone database. Without the colon, `UTC+2`
+            // would be read as a POSIX rule, which means two hours behind UTC.
             _ if name.bytes().all(|b| b.is_ascii_alphanumeric() || b"/_+-".contains(&b)) => {
                 TimeZone::from_posix_tz(&format!(":{name}")).ok()
             }

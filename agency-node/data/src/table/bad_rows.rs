@@ -102,37 +102,37 @@ impl RowProblem {
 /// operator's log and must never leave the agency.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Skipped {
-    /// Rows left out: the label is not one of the job's values.
+    /// Number of rows skipped because the label is not one of the job's values.
     pub unknown_labels: u64,
-    /// Rows left out: the follow-up time is missing or below 0.
+    /// Number of rows skipped because the follow-up time is missing or below 0.
     pub no_durations: u64,
-    /// Rows left out: the exposure is missing or not above 0.
+    /// Number of rows skipped because the exposure is missing or not above 0.
     pub no_exposures: u64,
-    /// Rows left out: a different number of cells from the header.
+    /// Number of rows skipped because they have a different number of cells from the header.
     pub ragged: u64,
-    /// Rows left out: they cannot be read in their format (JSON lines).
+    /// Number of rows skipped because they cannot be parsed, such as invalid JSON lines.
     pub malformed: u64,
-    /// Rows left out: a cell that the job uses is not UTF-8.
+    /// Number of rows skipped because a cell that the job uses is not UTF-8.
     pub not_utf8: u64,
-    /// Rows left out: the person identifier is missing.
+    /// Number of rows skipped because the person identifier is missing.
     pub missing_person_ids: u64,
-    /// Rows left out: their text is empty.
+    /// Number of rows skipped because their text is empty.
     pub empty_texts: u64,
     /// Rows whose prompt was shortened to fit the context.
     pub cut_prompts: u64,
     /// Rows whose answer or conversation was truncated to fit the context length.
     pub cut_answers: u64,
-    /// Rows left out: their messages are not a usable conversation.
+    /// Number of rows skipped because their messages are not a usable conversation.
     pub malformed_conversations: u64,
     /// The error of the first malformed conversation.
     pub conversation_error: Option<ConversationError>,
     /// Rows that hold a conversation, in a job that reads plain texts.
     pub unread_conversations: u64,
-    /// Rows (or text windows) left out: beyond the per-person limit.
+    /// Number of rows (or token windows) skipped because they exceed the per-person limit.
     pub over_person_limit: u64,
-    /// Numeric cells taken as missing: not a finite number.
+    /// Number of cells in numeric columns that are treated as missing because they are not finite numbers.
     pub bad_numbers: u64,
-    /// Whether rows beyond the record limit were not read.
+    /// Whether the table exceeds the record limit. The excess rows were not read.
     pub over_record_limit: bool,
 }
 

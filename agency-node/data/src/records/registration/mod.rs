@@ -261,7 +261,7 @@ fn resolve_columns(
     });
     let typed: BTreeSet<String> = typed.iter().map(|name| column_key(name)).collect();
     for (key, (name, format)) in declared {
-        // Neither the type nor the format of a column whose format the mapping declares may depend on its cells.
+        // If the mapping declares a column's format, the stored type and format must not depend on the column's cells.
         let is_digits = |pattern: &String| pattern.bytes().all(|byte| b"YMDhms".contains(&byte));
         let has_numbers = format.decimal.is_some() || format.date.as_ref().is_some_and(is_digits);
         if has_numbers && !typed.contains(&key) {

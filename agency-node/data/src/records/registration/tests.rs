@@ -233,7 +233,7 @@ fn one_persons_rows_never_change_how_other_rows_are_parsed() {
         assert!(readings.windows(2).all(|pair| pair[0] == pair[1]), "{common}: {readings:?}");
     }
     assert!(accepted > 100, "{accepted}");
-    // Dates and thousands as they are written in the US need no setting.
+    // US notation (month first, and commas as thousands separators) needs no setting.
     export.write(format!("x,y\n{}", "3/4/2020,\"1,234\"\n3/24/2020,950\n".repeat(30)));
     let records = Records::new(export.path.clone(), Source::File, None).unwrap();
     let mapping = records.register_for_persons().unwrap().stored;

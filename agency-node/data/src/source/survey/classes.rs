@@ -11,17 +11,17 @@ use crate::source::restored::{date_in_both_orders, parse_integer_with_zero_fract
 /// The class of a cell that is not missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Class {
-    /// A number by the file format's own type, as in Parquet.
+    /// A cell that the file stores with a numeric type, as Parquet can, rather than as text.
     Typed,
     /// One to three digits.
     ShortInteger,
     /// Any other number without a decimal mark.
     NoDecimalMark,
-    /// A number that needs a decimal point: `12.5`, `1,234.5`, `0.912`.
+    /// A number that is valid only if the decimal mark is a point: `12.5`, `1,234.5`, `0.912`.
     Point,
     /// A number with a decimal point whose decimals are all zero: `50.0`.
     PointZero,
-    /// A number that needs a decimal comma: `12,5`, `1.234,5`.
+    /// A number that is valid only if the decimal mark is a comma: `12,5`, `1.234,5`.
     Comma,
     /// A number with a decimal comma whose decimals are all zero: `50,0`.
     CommaZero,

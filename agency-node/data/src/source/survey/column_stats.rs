@@ -19,7 +19,7 @@ pub(super) struct ColumnStats {
     pub(super) counts: Counts,
     /// Whether any cell that the file format stores as a number, rather than as text, is a floating-point number.
     has_reals: bool,
-    /// The pattern, with the day first, of dates whose year has two digits, and how many were found.
+    /// For dates with a two-digit year: their pattern in day-first order, and the number of such dates.
     short_years: Option<(String, u64)>,
     /// Whether the first number of a date with a two-digit year was above 12, and so must be the day. `month_first`
     /// records the same for the second number.
@@ -57,7 +57,7 @@ impl ColumnStats {
         }
     }
 
-    /// Records a cell that is a number by the file format's own type.
+    /// Records a cell that the file stores with a numeric type.
     pub(super) fn add_typed(&mut self, is_whole: bool) {
         self.counts[Class::Typed] += 1;
         self.has_reals |= !is_whole;
@@ -124,7 +124,8 @@ impl ColumnStats {
         })
     }
 
-    /// Describes an unresolved setting for the operator. The likelier value comes first.
+    /// Describes an unresolved setting for the operator. The suggested TOML line sets the likelier value, and names the
+    /// alternative in a comment.
     pub(super) fn ambiguity(
         &self,
         column: &str,

@@ -23,7 +23,7 @@ pub struct Findings {
     pub optional: BTreeSet<String>,
     /// Columns that need a setting.
     pub ambiguous: Vec<Ambiguity>,
-    /// Further columns that need a setting if the unit of privacy is a person.
+    /// Columns, in addition to those in `ambiguous`, whose format must be declared if the privacy unit is a person.
     pub ambiguous_for_persons: Vec<Ambiguity>,
     /// Columns in which a few cells do not follow the format of the others, each with a description.
     pub outliers: Vec<(String, String)>,

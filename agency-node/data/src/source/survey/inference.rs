@@ -26,7 +26,7 @@ pub(super) enum UnresolvedSetting {
     MixedDecimals,
     /// The order of day and month, with the separator's index in `DATE_ORDERS`.
     DateOrder(usize),
-    /// Many dates have the day first, and many the month.
+    /// Many dates have the day first, and many have the month first.
     MixedDates(usize),
     /// Whether `t` and `f` are booleans.
     BooleanLetters,
@@ -107,8 +107,8 @@ pub(super) fn is_enough_evidence(evidence: u64, ambiguous: u64) -> bool {
     evidence >= MIN_EVIDENCE && evidence.saturating_mul(EVIDENCE_RATIO) >= ambiguous
 }
 
-/// Returns whether `cells` cells of one type make up the column, apart from words such as `unknown` and a few outliers
-/// such as `>2000`.
+/// Returns whether `cells` cells of one type are more than half of the column, and the rest are only words such as
+/// `unknown` and a few outliers such as `>2000`.
 pub(super) fn consists_of(cells: u64, counts: &Counts) -> bool {
     let words = counts[Class::Word] + counts[Class::True] + counts[Class::False];
     let total = counts.total();
@@ -119,7 +119,8 @@ pub(super) fn consists_of(cells: u64, counts: &Counts) -> bool {
 /// Infers how a column is read.
 ///
 /// # Errors
-/// The setting that is needed if the evidence is weak, contradictory, or one row away from another result.
+/// The setting that must be declared, if the evidence is weak or contradictory, or if changing one row could give
+/// another result.
 pub(super) fn infer(counts: &Counts, file: FileEvidence) -> Result<Inferred, UnresolvedSetting> {
     let proposed = propose(counts, file)?;
     // Cells that the file format types as numbers are affected only if the column is inferred to hold dates, which

@@ -2,7 +2,7 @@
 
 const MIB: u64 = 1 << 20;
 
-/// Largest unpacked table: over 1,000 bytes for each of the 52 million rows that a job can use.
+/// Maximum size of an unpacked table. It allows over 1,000 bytes for each of the 52 million rows that a job can use.
 const MAX_ARCHIVE_BYTES: u64 = 64 << 30;
 
 /// Largest ratio of unpacked to packed size. Typical tables have a ratio of 5 to 50, and the deflate algorithm cannot
@@ -12,7 +12,7 @@ const MAX_EXPANSION: u64 = 200;
 /// Unpacked size up to which any ratio is accepted.
 const EXPANSION_ALLOWANCE: u64 = 32 * MIB;
 
-/// Largest unpacked workbook: about 50 columns at Excel's limit of 1,048,576 rows.
+/// Maximum size of an unpacked workbook. It allows about 50 columns at Excel's limit of 1,048,576 rows.
 const MAX_WORKBOOK_BYTES: u64 = 2048 * MIB;
 
 /// Largest shared-string table of a workbook. It has each distinct text once, and is held in memory.

@@ -30,7 +30,8 @@ pub enum Container {
 }
 
 impl Container {
-    /// The container of a file. Pipes are taken to be plain, because looking at them would consume their first bytes.
+    /// The container of a file. Pipes are assumed to be uncompressed, because inspecting them would consume their first
+    /// bytes.
     ///
     /// # Errors
     /// If the file cannot be read, or is a zip archive whose directory cannot be read.
@@ -57,7 +58,8 @@ pub struct Unpacked {
     pub member: Option<String>,
 }
 
-/// Opens a plain file, a gzip file, or the member of a zip archive that `part` names or that is its only table.
+/// Opens a plain file, a gzip file, or a member of a zip archive. The member is the one that `part` names or, by
+/// default, the archive's only table.
 ///
 /// # Errors
 /// If the file cannot be read, is damaged, or is an archive in which no single member can be chosen.

@@ -37,7 +37,7 @@ impl Evidence {
     pub(super) fn add(&mut self, row: &[LineShape], line_number: u64) {
         let [first, later_lines @ ..] = row else { return };
         let [middle_lines @ .., _] = later_lines else {
-            // A single line without all cells of a row is no evidence for any rule. The table reader handles it as a
+            // A single line that is not a complete row is no evidence for any rule. The table reader handles it as a
             // blank or defective row.
             if first.is_row {
                 self.add_line(first, line_number);

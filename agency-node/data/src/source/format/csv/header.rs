@@ -32,8 +32,9 @@ pub(super) struct HeaderPosition {
     pub(super) other_above: Option<usize>,
 }
 
-/// Reads the header and returns it with its position. `above` and `lines` are detected if they are `None`. If `fixed`
-/// is true, `records.delimiter` is used instead of a detected delimiter.
+/// Reads the header and returns it with its position. `above` is the number of lines above the header, and `lines` is
+/// the number of header lines. Each is detected if it is `None`. If `fixed` is true, `records.delimiter` is used
+/// instead of a detected delimiter.
 ///
 /// # Errors
 /// [`DataError::Empty`] if there is no header, or an I/O error.
@@ -142,8 +143,8 @@ fn find_header_candidate(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
         match title {
             _ if non_empty_names == 0 => seen_empty_line = true,
             None if non_empty_names > 1 => return (above, delimiter),
-            // A single name is a one-column table or a title. A title is padded with delimiters or followed by an
-            // empty line.
+            // A line with a single name is either the header of a one-column table or a title. A title is padded with
+            // delimiters or followed by an empty line.
             None => title = Some((above, delimiter, names.len() > 1)),
             // A quoted cell that continues on the next line is not part of a title.
             Some((first, delimiter, padded))

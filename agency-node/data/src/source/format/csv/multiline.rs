@@ -34,14 +34,15 @@ use super::record::Record;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TextRule {
-    /// Whether a line with all cells of a row always starts a row, even inside an open quoted cell.
+    /// Whether a line that has as many cells as the header always starts a new row, even inside an open quoted cell.
     pub whole_rows: bool,
     /// Whether the first line of every row must contain or open a quoted cell.
     #[serde(default)]
     pub quoted: bool,
-    /// Maximum lines in a quoted cell, unless `whole_rows` is set.
+    /// Maximum number of lines in a quoted cell. Ignored if `whole_rows` is true.
     pub lines: u64,
-    /// Maximum row-like lines in a quoted cell, unless `whole_rows` is set; equal to `lines` if left out.
+    /// Maximum number of lines in a quoted cell that look like complete rows; equal to `lines` if left out. Ignored if
+    /// `whole_rows` is true.
     pub rows: Option<u64>,
     /// Whether unquoted cells may contain quotation marks, as in `6"`.
     pub loose_marks: bool,
@@ -75,7 +76,8 @@ impl OpenEnds {
     }
 }
 
-/// Maximum lines in a quoted cell, for files that were registered before this limit was detected.
+/// Maximum lines in a quoted cell, for files that were registered by a version that did not yet detect and store this
+/// limit.
 const DEFAULT_MAX_LINES: u64 = 1000;
 
 impl TextRule {
@@ -156,7 +158,7 @@ pub(super) struct LineShape {
     pub(super) line: Line,
     /// Number of cells that end on the line.
     cells: usize,
-    /// Whether the line has all cells of a row, not all of them empty.
+    /// Whether the line has a cell for every column, and at least one cell is non-empty.
     pub(super) is_row: bool,
     /// Whether the line has fewer cells than a row, so that the quoted cell that it leaves open could be the row's next
     /// cell.

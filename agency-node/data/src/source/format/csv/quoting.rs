@@ -17,11 +17,12 @@ use super::record::Record;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Quoting {
-    /// As in RFC 4180: a quoted text may span lines, and a quotation mark in it is doubled.
+    /// As in RFC 4180: a quoted cell may span lines, and a quotation mark in it is doubled.
     Standard,
     /// Like `standard`, but a backslash escapes a quotation mark, as in exports from Spark and MySQL.
     Backslash,
-    /// Every line is a row, for programs that do not escape quotation marks.
+    /// Every line is one row, so no cell can contain a line break. Use this for files from programs that do not escape
+    /// quotation marks.
     SingleLine,
 }
 

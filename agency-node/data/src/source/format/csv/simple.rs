@@ -23,8 +23,8 @@ pub(super) struct RowFormat {
 /// The byte range of a cell, without its quotation marks.
 pub(super) type Span = (usize, usize);
 
-/// Calls `row` with the cells of each leading simple line of `bytes`, up to `max_rows` times. Returns the number of
-/// lines and bytes consumed.
+/// Calls `row` with the cells of each line of `bytes`. Stops before the first line that is not simple, or after
+/// `max_rows` lines. Returns the number of lines and bytes consumed.
 #[inline]
 pub(super) fn read(
     bytes: &[u8],

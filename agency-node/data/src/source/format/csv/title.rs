@@ -8,8 +8,8 @@ use super::header::{
 };
 use crate::source::column_key;
 
-/// Returns the real header's line and delimiter if the `found` header is a title above it. `fixed` is a declared
-/// delimiter.
+/// If the supposed header `found` is in fact a title, returns the line index and delimiter of the real header below it.
+/// `fixed` is a declared delimiter.
 pub(super) fn header_below(
     lines: &[&[u8]],
     found: (usize, u8),
@@ -38,8 +38,8 @@ pub(super) fn header_below(
                 return Some((at, candidate_delimiter));
             }
         } else if width > 1 && split_cells(line, delimiter).into_iter().any(is_number) {
-            // One line of the title's width that contains a number may be a note (`as of, 2024`). Several such lines
-            // are data rows, so any later header belongs to another table.
+            // One line that has as many cells as the title and contains a number may be a note (`as of, 2024`). Several
+            // such lines are data rows, so any later header belongs to another table.
             rows += 1;
             if rows > 1 {
                 return None;
@@ -66,8 +66,8 @@ pub(super) fn line_with<'a>(
         .position(|line| has(line, delimiter) || has(line, header_delimiter(&[line])))
 }
 
-/// Returns whether `names` look like column names and at least one column below them is mostly numeric. The first line
-/// below, and most other lines, must have the same width.
+/// Returns whether `names` look like column names and at least one column below them is mostly numeric. The first
+/// non-empty line of `below`, and more than half of its non-empty lines, must have as many cells as `names`.
 fn is_header(names: &[&[u8]], candidate_delimiter: u8, below: &[&[u8]]) -> bool {
     let width = names.len();
     let non_empty_names = names.iter().filter(|name| !name.is_empty()).count();

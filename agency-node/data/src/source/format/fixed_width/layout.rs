@@ -23,13 +23,14 @@ pub struct Field {
     /// The 1-based position of the field's first character. By default, the field follows the previous one.
     #[serde(skip_serializing_if = "Option::is_none")]
     start: Option<usize>,
-    /// The position of the field's last character. Set either this or `width`.
+    /// The 1-based position of the field's last character. Set either this or `width`.
     #[serde(skip_serializing_if = "Option::is_none")]
     end: Option<usize>,
     /// The number of characters in the field.
     #[serde(skip_serializing_if = "Option::is_none")]
     width: Option<usize>,
-    /// Implied decimal places: with 2, `01250` is 12.5. A number with a decimal point is read as it is written.
+    /// Number of implied decimal places: with `decimals = 2`, `01250` is read as 12.5. It does not apply to numbers
+    /// that contain a decimal point.
     #[serde(skip_serializing_if = "Option::is_none")]
     decimals: Option<usize>,
 }

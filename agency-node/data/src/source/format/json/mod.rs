@@ -270,7 +270,7 @@ impl<'de> Visitor<'de> for Object<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        // The columns that are already set, and whether by an exact name.
+        // The columns that a key has already set, each with whether that key matched the column's name exactly.
         let mut seen: Vec<(&Vec<usize>, bool)> = Vec::new();
         let mut path = String::new();
         while let Some(key) = map.next_key::<std::borrow::Cow<'de, str>>()? {

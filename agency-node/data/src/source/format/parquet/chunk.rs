@@ -134,7 +134,7 @@ impl Chunk {
         Ok(false)
     }
 
-    /// Reads a dictionary, which is written like a plain page of a column without missing cells.
+    /// Reads a dictionary page, which has the same layout as a `PLAIN`-encoded data page without nulls.
     fn read_dictionary(&mut self, page: Page) -> Result<()> {
         // With no data page queued this reads no row, but makes the library validate the dictionary as in row-wise
         // reading.

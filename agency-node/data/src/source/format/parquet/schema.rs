@@ -43,8 +43,8 @@ struct ColumnStats {
     /// The column's common type across the files. It is `None` until a file declares a supported type, and `Some(None)`
     /// if the types are incompatible or one has no corresponding `ColumnType`.
     kind: Option<Option<ColumnType>>,
-    /// The first file that has the column. The next fields are the first that lacks it, and the first with an
-    /// unsupported type.
+    /// The first file that has the column. `first_file_without` is the first file that lacks it, and
+    /// `first_unsupported_file` is the first in which its type is unsupported.
     first_file_with: PathBuf,
     first_file_without: Option<PathBuf>,
     first_unsupported_file: Option<PathBuf>,

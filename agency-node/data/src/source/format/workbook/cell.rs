@@ -56,7 +56,8 @@ impl Value {
         if days.is_nan() || days.abs() > 1e7 {
             return Self::Error;
         }
-        // A fraction of a day is inexact: round it to Excel's resolution of a millisecond before cutting it to seconds.
+        // A fraction of a day is inexact: round it to Excel's resolution of a millisecond before truncating it to whole
+        // seconds.
         let seconds = ((days * SECONDS_PER_DAY as f64 * 1000.0).round() as i64).div_euclid(1000);
         let (day, time) =
             (seconds.div_euclid(SECONDS_PER_DAY), seconds.rem_euclid(SECONDS_PER_DAY));

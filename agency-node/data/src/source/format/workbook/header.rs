@@ -11,7 +11,7 @@ use crate::error::DataError;
 /// Maximum number of non-empty rows that are searched for the header.
 const MAX_TITLE_ROWS: usize = 20;
 
-/// Rows that are examined: the titles, the header and some records.
+/// Number of rows that are examined. They include the titles, the header and some records.
 pub(super) const SAMPLE_ROWS: usize = 2 * MAX_TITLE_ROWS;
 
 /// The zero-based index of the header among the first rows of a sheet.

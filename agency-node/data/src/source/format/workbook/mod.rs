@@ -49,7 +49,7 @@ pub(crate) struct WorkbookTable {
 }
 
 impl WorkbookTable {
-    /// Opens the sheet that `options` names, or the only one, and reads its header.
+    /// Opens the sheet that `options` names (by default the only sheet with data), and reads its header.
     pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
         let mut table = Self {
             batches: sheet::stream(path, options.part.sheet.as_deref())?,

@@ -105,7 +105,7 @@ impl<R: Read> RecordReader<R> {
         self.lines.buffered_lines()
     }
 
-    /// Buffers up to `count` lines, within the size limit of a quoted cell.
+    /// Buffers up to `count` lines, stopping early once they total `MAX_QUOTED_BYTES`.
     ///
     /// # Errors
     /// If reading the source fails.

@@ -19,7 +19,7 @@ pub struct Shape {
     pub width: u32,
     /// The height in pixels.
     pub height: u32,
-    /// 1 for shades of grey, 3 for red, green and blue.
+    /// The number of colour channels: 1 for greyscale, or 3 for RGB.
     #[serde(default = "one")]
     pub channels: u32,
 }
