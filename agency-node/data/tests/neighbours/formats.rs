@@ -53,7 +53,7 @@ fn save(path: &Path, bytes: impl AsRef<[u8]>) {
     fs::write(path, bytes).unwrap();
 }
 
-/// Valid CSV, with quotation marks where they are needed or around every cell.
+/// Returns valid CSV. Every cell is quoted if `quotes_all` is set; otherwise only the cells that need it are.
 pub fn csv(rows: &[Row], separator: &str, quotes_all: bool) -> String {
     let cell = |text: &str| {
         if quotes_all || text.contains(['"', '\n']) || text.contains(separator) {
@@ -77,7 +77,7 @@ fn worksheet(rows: &[Row], prefix: &str) -> Vec<u8> {
 const LAYOUT: &str = "[file]\nlayout = [{ name = 'port', width = 1 }, { name = 'x', width = 12 }, \
                       { name = 'dose', width = 4 }, { name = 'note', width = 200 }]\n";
 
-/// Fixed-width text has no way to write a line break within a field, so exporters replace it.
+/// Fixed-width text has no way to write a line break within a field, so line breaks are replaced with spaces.
 fn fixed_width(rows: &[Row]) -> String {
     let line = |row: &Row| {
         format!("{}{:>12}{:4}{}\n", row.port, row.x, row.dose, row.note.replace('\n', " "))
@@ -93,7 +93,7 @@ fn json_lines(rows: &[Row]) -> String {
     rows.iter().map(line).collect()
 }
 
-/// Writes every column as text, except `x` if `is_typed`.
+/// Writes every column as text, except that `x` is a double if `is_typed` is set.
 fn parquet_file(path: &Path, rows: &[Row], is_typed: bool) {
     let field = |name| match name {
         "x" if is_typed => "required double x;".to_owned(),

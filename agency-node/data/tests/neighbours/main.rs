@@ -89,7 +89,7 @@ fn register(path: &Path, owner_mapping: &str) -> Option<String> {
 struct Vectors {
     query_sums: Vec<i64>,
     statistics: Vec<f64>,
-    /// How often each training record occurs, by the bits of its label and cells.
+    /// How often each training record occurs, keyed by the bits of its label and cells.
     records: BTreeMap<Vec<u32>, i64>,
 }
 

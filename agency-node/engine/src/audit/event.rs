@@ -63,8 +63,8 @@ pub enum Event {
         grounds: String,
         /// The node's version identifier for the dataset.
         dataset_version: String,
-        /// The agency's signed statement of the dataset and approval that the job uses, as sent to the aggregator.
-        /// Earlier software versions sent none.
+        /// The agency's signed source statement, which names the dataset and the approval that the job uses, as sent to
+        /// the aggregator. Earlier software versions sent none.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         source: Option<SignedSource>,
     },
@@ -235,7 +235,7 @@ pub enum Event {
     DatasetMapped {
         /// The dataset's name.
         dataset: String,
-        /// The previous version: the latest one in this log.
+        /// The dataset's previous version, taken from the latest entry of this log that records one.
         was: String,
         /// The new version.
         is: String,

@@ -73,8 +73,8 @@ pub fn verify_log(
     verify_log_after(VerifiedAuditLog::default(), lines, key, expected_head)
 }
 
-/// Like [`verify_log`], but continues from `prefix`, the verified earlier part of the log. `expected_head` must be
-/// among the new lines.
+/// Like [`verify_log`], but continues from `prefix`, the verified earlier part of the log. The entry that
+/// `expected_head` identifies must be in `lines`, not in `prefix`.
 ///
 /// # Errors
 /// As [`verify_log`].

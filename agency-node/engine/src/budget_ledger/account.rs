@@ -257,7 +257,8 @@ impl BudgetAccount {
         self.settled = self.settled.plus(reservation.charged());
         self.gaussian_by_job.insert(job.to_owned(), reservation.charged().gaussian);
         reservation.scope_keys.iter().for_each(|key| self.settle_study(key, reservation.charged()));
-        // The delta for imperfect masks and noise samplers is consumed only if the job made at least one release.
+        // The delta that covers masking failure and the noise sampler's deviation from the ideal distribution is
+        // consumed only if the job made at least one release.
         if let Some(grant) = reservation.grant.filter(|_| !reservation.attempts.is_empty()) {
             self.settled_delta = self.settled_delta.plus(&grant.delta);
         }

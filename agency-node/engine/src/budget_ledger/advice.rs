@@ -17,8 +17,8 @@ const NOISE_SEARCH_STEPS: usize = 5;
 /// Settings with which a job would fit the budget.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct BudgetAdvice {
-    /// Approximately the maximum number of training rounds that fit at the planned noise, and the number of spare
-    /// attempts, which are reserved for retries.
+    /// `(rounds, spare)`, where `rounds` is approximately the maximum number of training rounds that fit the budget at
+    /// the planned noise, and `spare` is the planned number of additional attempts that are reserved for retries.
     pub rounds: Option<(u32, u32)>,
     /// The planned noise multiplier of training or of the query, if it is known.
     pub planned_noise: Option<f64>,
@@ -97,8 +97,8 @@ fn find_noise_multiplier(
         if used_fraction <= 1.0 {
             break;
         }
-        // The cost falls roughly with the square of the noise, or faster. The clamp makes each step raise the noise by
-        // a factor of about 1.1 to 10.
+        // The cost falls roughly as `1 / noise^2`, or faster. The clamp makes each step raise the noise by a factor of
+        // about 1.1 to 10.
         (low, high) =
             (high, round_up_to_thousandths(high * used_fraction.clamp(1.2, 100.0).sqrt()));
         if high > MAX_NOISE_MULTIPLIER {

@@ -60,7 +60,8 @@ pub enum BudgetEntry {
     Joined {
         /// A dataset of the account that is removed.
         dataset: String,
-        /// A dataset of the remaining account, which takes over the spending of both.
+        /// A dataset that identifies the account that remains after the merge. That account takes over the spending of
+        /// both accounts.
         with: String,
         /// The merged account's limit, Renyi order and privacy unit.
         limit: BudgetLimit,

@@ -40,7 +40,7 @@ pub enum BudgetError {
          that ledger, share the same budget here (`agency-node dataset share-budget`)"
     )]
     IncompatibleTerms(String),
-    /// The new limit is not lower, or leaves nothing to spend.
+    /// The new epsilon limit is not below the current one, or leaves nothing to spend.
     #[error(
         "the epsilon limit is {limit}: a new limit must be lower, and above {min_epsilon:.3}, the epsilon of the \
          smallest release"

@@ -122,7 +122,8 @@ pub struct Grant {
 }
 
 impl DeltaCost {
-    /// The default for a job without further details: masking failure and cryptographic advantage.
+    /// The default delta cost of a job, which consists only of the masking failure probability and the cryptographic
+    /// advantage.
     pub const DEFAULT_PER_JOB: Self =
         Self { additive: MASKING_FAILURE, distance: CRYPTO_ADVANTAGE };
 
@@ -270,8 +271,8 @@ impl Grant {
     }
 }
 
-/// Returns the Renyi divergence of the given number of releases of each line, rounded up. It is monotonic in each
-/// count.
+/// Returns the total Renyi divergence, rounded up. `lines` pairs each `GrantLine` (one kind of release) with a number
+/// of releases. It is monotonic in each count.
 pub(super) fn total_rdp<'a>(lines: impl Iterator<Item = (&'a GrantLine, u32)>) -> f64 {
     let costs: Vec<_> =
         lines.map(|(line, count)| (line.part, round_up(line.each * f64::from(count)))).collect();

@@ -97,7 +97,8 @@ impl BudgetLedger {
                 let local_gaussian_cost = |gaussian: f64| {
                     local_account.limit.gaussian.map(|limit| match &account.limit.gaussian {
                         Some(other_limit) if limit.bounds(other_limit) => gaussian,
-                        // The other account's Gaussian costs are absent or give no bound here.
+                        // The other account's Gaussian costs are absent, or are not valid upper bounds under this
+                        // account's terms.
                         _ => UNPRICED,
                     })
                 };

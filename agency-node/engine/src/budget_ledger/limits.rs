@@ -61,7 +61,8 @@ pub struct BudgetStatus {
     pub share: f64,
     /// Fraction of the withheld delta (see `BudgetLimit::kept`) that jobs have consumed, from 0 to 1.
     pub delta_share: f64,
-    /// Whether exact sums were released (mode `none`), so that these numbers are not a bound.
+    /// Whether exact sums were released (mode `none`), in which case the epsilons in this status do not bound the
+    /// privacy loss.
     pub unprotected: bool,
     /// Whether the budget is treated as fully spent because ledger entries were lost.
     pub written_off: bool,

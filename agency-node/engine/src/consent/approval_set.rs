@@ -64,7 +64,8 @@ impl ApprovalSubject<'_> {
             }
         }
         let required = policy.people as usize;
-        // Prefer the approvals that expire last. Keep one per key, because two names with one key are one person.
+        // Prefer the approvals that expire last. Keep one per key, because two steward names that share a key count as
+        // one person.
         valid.sort_by_key(|approval: &Approval| std::cmp::Reverse(parse_time(&approval.expires)));
         let mut keys = BTreeSet::new();
         valid.retain(|approval| {

@@ -35,8 +35,8 @@ pub use statement::{Approval, SignedApproval};
 pub use studies::{StudyCase, StudyStatus, study_status};
 pub use validity::{ANY_VERSION, SHOW_HINT};
 
-/// Maximum number of pending job requests, and separately of studies, so that an aggregator cannot fill the disk with
-/// offers.
+/// Maximum number of pending job requests. The same limit applies separately to studies. It prevents an aggregator from
+/// filling the disk with offers.
 pub const MAX_WAITING: usize = 100;
 
 /// The name in a decision's `by` field when a study ends before its end date. No user account or steward can have this
@@ -48,7 +48,7 @@ pub(crate) const AGGREGATOR: &str = "the aggregator";
 pub struct Consent {
     /// The public keys of the data stewards who have registered a key file, by steward name.
     pub stewards: BTreeMap<String, VerifyingKey>,
-    /// The data stewards who have registered a passkey. A steward may have both.
+    /// The data stewards who have registered a passkey. A steward may have both a passkey and a key file.
     pub passkeys: BTreeMap<String, Passkey>,
     /// The newest decision about each job and each study, by its hash in hex.
     pub decisions: BTreeMap<String, Decision>,

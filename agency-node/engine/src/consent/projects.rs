@@ -87,8 +87,8 @@ pub(super) fn check_job(
     waiting_verdict.map_or(Ok(()), Err)
 }
 
-/// Returns the status that a study must have because of its project, or because it lacks a required project. Returns
-/// `None` if the project does not restrict the study.
+/// Returns the status that overrides a study's own status if the agency has not joined the study's project, or if the
+/// policy requires a project and the study names none. Returns `None` if the project does not restrict the study.
 pub(super) fn study_restriction(
     policy: &policy::Approval,
     consent: &Consent,

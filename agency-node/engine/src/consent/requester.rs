@@ -17,7 +17,8 @@ pub struct Requester {
 /// A person's details according to one source. Unknown fields are empty.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersonDetails {
-    /// The issuer of the sign-in provider that supplied the details; `None` if an aggregator operator entered them.
+    /// The issuer identifier of the sign-in provider that supplied the details; `None` if an aggregator operator
+    /// entered them.
     pub provider: Option<String>,
     /// The full name.
     pub full_name: String,

@@ -70,8 +70,8 @@ pub(super) fn find_review_reason(
         agencies,
         // Must be the study's dataset or one that the policy lists.
         dataset: _,
-        // The dataset card or the study limits the columns, and noise hides each record. Numeric targets without
-        // noise, and bounds read from a table, need review.
+        // The dataset card or the study limits the columns, and noise hides each record. A job needs review if it
+        // trains without noise, or if its feature bounds were read from a data table.
         data: _,
         // The policy limits model families and sizes. A custom network needs review.
         model,

@@ -56,7 +56,7 @@ pub struct Approval {
 pub struct SignedApproval {
     /// Canonical JSON of the statement.
     pub statement: String,
-    /// The signature of the key file or of the passkey, hex.
+    /// The signature, in hex, made with the steward's key file or passkey.
     pub signature: String,
     /// The data that a passkey signed. `None` for a key file.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -12,8 +12,8 @@ use super::LocalSum;
 
 /// Sums clipped gradients in chunks of privacy units, so that a large batch is never entirely in memory.
 ///
-/// The summation tree is one level deeper than the trainer's: within a microbatch, over a chunk's microbatches, and
-/// over chunks. `table_float_error` bounds its rounding error.
+/// The summation tree is one level deeper than the trainer's. Gradients are summed within a microbatch, then over a
+/// chunk's microbatches, and then over chunks. `table_float_error` bounds its rounding error.
 ///
 /// # Errors
 /// Returns errors of the trainer.

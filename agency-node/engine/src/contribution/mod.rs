@@ -75,8 +75,8 @@ pub(crate) struct AttemptContext<'a> {
     pub(crate) training_rounds_before: u32,
     /// The job and this agency's roster index. Fairness rounds, which compare groups, need both.
     pub(crate) job: Option<(&'a Job, usize)>,
-    /// Number of leading table rows that the trainer has cached. It is at least the table's length if the trainer needs
-    /// the same time for every row.
+    /// Number of leading table rows that the trainer has cached. If the trainer needs the same time for every row, all
+    /// rows count as cached, and this is at least the number of rows in the table.
     pub(crate) cached_rows: usize,
 }
 
@@ -95,7 +95,7 @@ pub(crate) struct RoundInput<'a> {
     /// Number of leading table rows that the trainer has cached; see [`AttemptContext`].
     cached_rows: usize,
     data: &'a Dataset,
-    /// The grouping of records into privacy units, unless each record is a unit.
+    /// The grouping of records into privacy units, or `None` if each record is its own unit.
     persons: Option<&'a Persons>,
     /// Number of privacy units from which the sample is drawn.
     unit_count: usize,
@@ -150,7 +150,8 @@ pub(crate) struct NoisyVector {
     pub(crate) values: Vec<i64>,
     /// Number of records (or persons) without a finite gradient. It is never sent.
     pub(crate) non_finite: usize,
-    /// Numbers of rows for which per-example gradients were computed. They are never sent.
+    /// The numbers of cached and uncached rows for which per-example gradients were computed. These counts are never
+    /// sent.
     pub(crate) rows: ComputedRows,
     /// The client state that takes effect if this vector is in a certified sum: the SCAFFOLD control variate or the
     /// personalised tensors. It is never sent, and is absent if the round does not change it.

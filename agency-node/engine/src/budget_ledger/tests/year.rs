@@ -50,7 +50,7 @@ fn yearly_spending_counts_recent_charges_and_all_reservations() {
     assert!(ledger.status("d").unwrap().spent > 0.0);
     let replayed = BudgetLedger::replay(&entries).unwrap();
     assert_eq!(yearly_spending_at(&replayed, AT), yearly_spending_at(&ledger, AT));
-    // Without a clock, all charges count.
+    // If the current time is unknown, all charges count.
     let without_clock = ledger.yearly_spending("d", "next", None, None).unwrap();
     assert!((without_clock.committed - spent).abs() < 1e-9);
 }

@@ -9,10 +9,10 @@ use tributary_job::fairness::{FairnessSpec, GateSpec};
 use tributary_job::query::{Column, QuerySpec};
 use tributary_job::spec::{FeatureSpec, FeatureUse, GroupSpec, LabelValues, printable};
 
-/// Note on a column that the model predicts in place of a label.
+/// Suffix for the description of a feature column that the model predicts, in place of a label column.
 const TARGET_NOTE: &str = "; the target";
 
-/// Warning for any model that learns numeric targets without noise.
+/// Warning for any model that is trained without noise to predict numbers.
 const EXACT_TARGET_WARNING: &str = "without noise, a column that singles out one record exposes that record's target values in the sum";
 
 /// Warning for a model that learns class labels without noise.

@@ -34,7 +34,7 @@ pub struct JobBrief {
     /// The purpose stated by the job's author, or a description of the query.
     #[serde(skip)]
     pub purpose: String,
-    /// The same purpose in the fixed wording of the JSON output.
+    /// `purpose` as worded in the JSON output, whose wording must not change between versions.
     #[serde(rename = "purpose")]
     pub legacy_purpose: String,
     /// The aggregator's address and the fingerprint of its pinned key.
@@ -51,7 +51,7 @@ pub struct JobBrief {
     /// Description of the query and of the data released to answer it. Empty for a training job.
     #[serde(skip)]
     pub query_description: Vec<String>,
-    /// The same description in the fixed wording of the JSON output.
+    /// `query_description` as worded in the JSON output, whose wording must not change between versions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub question: Vec<String>,
     /// The computation.
@@ -111,7 +111,7 @@ pub struct WorkSummary {
     pub statistics: bool,
     /// Local epochs per round, or 0 for one gradient step per round.
     pub local_epochs: u32,
-    /// With SCAFFOLD, the number of local steps, which replace local epochs.
+    /// With SCAFFOLD, the number of local steps per round. SCAFFOLD uses this instead of `local_epochs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_steps: Option<u32>,
     /// Description of the fairness gate, if the job has one.
@@ -122,7 +122,7 @@ pub struct WorkSummary {
     pub papers: Vec<String>,
     /// Estimated memory use, in MiB.
     pub memory_mib: u64,
-    /// Estimated seconds per round on one processor core. Absent if the model allows no estimate.
+    /// Estimated seconds per round on one processor core. Absent if the time cannot be estimated for this model.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seconds_a_round: Option<f64>,
 }

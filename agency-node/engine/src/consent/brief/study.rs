@@ -24,7 +24,8 @@ pub struct StudyBrief {
     pub aggregator: [String; 2],
     /// The effect on the privacy budget. Absent if the dataset has no budget.
     pub budget: Option<StudyBudget>,
-    /// Columns that the study's jobs may read: those that the study lists, or else those that the dataset card shows.
+    /// Columns that the study's jobs may read: those that the study lists or, if it lists none, those that the dataset
+    /// card shows.
     pub readable: Vec<String>,
     /// The readable columns that the dataset card does not show.
     #[serde(flatten)]

@@ -221,7 +221,7 @@ fn approval_expires_and_its_duration_is_limited() {
         "{}",
         fixture.pending_reason()
     );
-    // Without a clock, the node accepts no approval that can expire.
+    // If the current time is unknown, the node accepts no approval that can expire.
     fixture.now = None;
     assert!(
         fixture.pending_reason().contains("the current time is unavailable"),
@@ -647,7 +647,8 @@ fn a_passkey_approves_under_the_same_rules_as_a_key_file() {
         fixture.pending_reason()
     );
 
-    // Two names for one passkey are one person, and so are one person's key file and passkey.
+    // Two steward names that share a passkey count as one person. A steward who approves with both a key file and a
+    // passkey also counts once.
     (fixture.version, fixture.rules.people) = (Ok("v1".into()), 2);
     fixture.consent.stewards.insert(JANE.into(), key_file);
     fixture.approve(approval().sign(&fixture.jane).unwrap());

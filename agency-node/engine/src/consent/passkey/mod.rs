@@ -130,7 +130,7 @@ impl Passkey {
         groups.collect::<Vec<_>>().join("-")
     }
 
-    /// Checks all but the signature, and returns the authenticator data.
+    /// Checks the client data and the authenticator data, but not the signature, and returns the authenticator data.
     fn check_data(
         &self,
         ceremony: &str,

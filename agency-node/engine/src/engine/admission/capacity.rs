@@ -31,8 +31,8 @@ impl Engine {
         Err(self.busy_refusal())
     }
 
-    /// Refuses a training job if slots, memory or disk are insufficient. Each job counts with its peak needs, because
-    /// attempts may overlap.
+    /// Refuses a training job if slots, memory or disk are insufficient. The peak requirements of all jobs are added
+    /// up, because their attempts may run at the same time.
     pub(crate) fn check_capacity(&self, job: &Job) -> Result<(), Refusal> {
         self.check_slots(job)?;
         if job.spec().is_query() {

@@ -41,8 +41,8 @@ pub(crate) struct PendingOffer {
     /// The job's planned epsilon. It is cached, like `cost`, for rechecking the approval.
     epsilon: Option<f64>,
     cost: Option<JobCost>,
-    /// The deferral (the reason why the offer waits) that was sent to the aggregator. `None` if only the trainer is
-    /// missing.
+    /// The deferral (the reason why the offer waits) that was sent to the aggregator. `None` if the offer waits only
+    /// for its trainer to be ready.
     deferral: Option<Deferral>,
     /// The retry schedule, if the dataset could not be read.
     retry: Option<ReadRetry>,
@@ -140,7 +140,7 @@ impl Engine {
             self.consider_offer(now, offered, None, out);
             return self.refuse_surplus(now, out);
         } else if slot == Slot::Training {
-            // Keep the newest offers, up to the number of slots.
+            // Keep the newest offers, at most one for each slot.
             let training_offers = self.waiting.len() - pending_queries;
             let mut surplus =
                 (training_offers + 1).saturating_sub(self.max_training_jobs() as usize);
@@ -157,7 +157,7 @@ impl Engine {
         self.consider_offer(now, offered, None, out);
     }
 
-    /// Keeps the oldest pending training offers, up to the number of slots, and refuses the rest as `Busy` so that they
+    /// Keeps the oldest pending training offers, at most one for each slot, and refuses the rest as `Busy` so that they
     /// are offered again later.
     ///
     /// One further offer stays if it waits only for its trainer. If that offer were refused, the node would start
@@ -617,7 +617,8 @@ impl Engine {
 fn budget_refusal(error: BudgetError) -> Deferral {
     let local = error.to_string();
     match error {
-        // The privacy units do not depend on past spending, so they may be sent.
+        // The kinds of privacy unit of the job and the account (such as record or person) do not depend on past
+        // spending, so the refusal may name them.
         BudgetError::UnitMismatch { registered, job, .. } => {
             let text = format!(
                 "the job's privacy unit is the {job}, but the dataset's is the {registered}"

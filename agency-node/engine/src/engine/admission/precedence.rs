@@ -3,7 +3,8 @@
 //!
 //! The aggregator sets the order with the rank in each offer: "older" means a lower rank. Without a common order, two
 //! jobs that agencies accept in opposite orders would deadlock. Preemption by the older job is the wound-wait rule
-//! (Rosenkrantz, Stearns and Lewis 1978). A false rank gains the aggregator nothing, since it can end any job anyway.
+//! (Rosenkrantz, Stearns and Lewis 1978). The aggregator gains nothing by sending a false rank, since it can end any
+//! job anyway.
 
 use tributary_wire::session::RefusalCode;
 

@@ -1,5 +1,5 @@
-//! Retries for an offered job whose dataset is briefly unreadable, for example while its file is replaced or its drive
-//! is offline. A refused job is never offered again, so the node retries a few times before refusing.
+//! The retry schedule for an offered job whose dataset is briefly unreadable, for example while its file is replaced or
+//! its drive is offline. A refused job is never offered again, so the node retries a few times before refusing.
 
 use time::{Duration, OffsetDateTime};
 
