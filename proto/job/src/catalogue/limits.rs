@@ -34,7 +34,7 @@ pub struct Limits {
     pub max_epsilon_per_year: f64,
     /// Largest delta of a job.
     pub max_delta: f64,
-    /// Minimum number of agencies in a sum that may be unmasked.
+    /// Minimum number of agencies that a sum must include before it may be unmasked.
     pub min_survivors: u16,
     /// Minimum number of colluding agencies that a job must tolerate.
     pub min_colluders: u16,
@@ -64,7 +64,8 @@ pub struct Limits {
 pub struct Budget {
     /// Limit on the combined epsilon of all jobs.
     pub epsilon: f64,
-    /// The delta at which the agency computes epsilon for this budget, and for the limits of studies and projects.
+    /// The delta at which the agency computes the spent epsilon, both for this budget and for the epsilon limits of
+    /// studies and projects.
     pub delta: f64,
     /// The remaining budget, if the agency publishes that and the reader may see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

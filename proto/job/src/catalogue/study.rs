@@ -4,8 +4,8 @@
 //! A researcher writes the study, and the aggregator adds the requester and date. Jobs and approvals refer to it by
 //! hash. [`super::fit`] checks a study against a dataset's terms of use.
 //!
-//! A request to join a project is sent to agencies as a special `Study`, called a *charter*, one per dataset. By
-//! approving a charter, an agency joins the project with that dataset.
+//! A request to join a project is sent to agencies as a special `Study`, called a *charter*. A project has one charter
+//! per dataset. By approving a charter, an agency joins the project with that dataset.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -39,8 +39,8 @@ pub struct Study {
     pub purpose: String,
     /// The dataset, by the name that all agencies use for it.
     pub dataset: String,
-    /// Columns that the study's jobs may read, in any role (such as feature, label or filter). `px*` matches `px`
-    /// followed by any number. Defaults to the columns that the dataset card shows.
+    /// Columns that the study's jobs may read, in any role (such as feature, label or filter). A trailing `*` stands
+    /// for digits: `px*` matches `px0`, `px1` and so on. Defaults to the columns that each agency's dataset card shows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<String>,
     /// Agencies that receive the request. Defaults to all that have the dataset.
@@ -59,7 +59,7 @@ pub struct Study {
     /// Operations that the study's jobs may run. Defaults to all except `fairness`, `direction` and `attribution`.
     #[serde(default = "Operation::allowed_by_default")]
     pub operations: Vec<Operation>,
-    /// Maximum total epsilon that the study's jobs may spend from each dataset's budget.
+    /// Maximum total epsilon that the study's jobs may spend from the dataset's privacy budget at each agency.
     pub epsilon: f64,
     /// The study's last day, as `YYYY-MM-DD`.
     pub until: String,

@@ -15,11 +15,11 @@ const MAX_DETAIL_CHARS: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Terms {
-    /// The permitted use: `GRU` (general research), `HMB` (health and medicine), `DS:MONDO:0005148` (research on this
-    /// disease), `POA` (populations and ancestry) or `NRES` (anything).
+    /// The permitted use: `GRU` (general research), `HMB` (health and medicine), `DS:MONDO:0005148` (research on the
+    /// disease with that MONDO identifier), `POA` (populations and ancestry) or `NRES` (no restriction).
     pub permission: String,
-    /// Additional conditions: `NCU` (no commercial use), `IRB` (with an ethics committee's approval), `TS:12` (for 12
-    /// months) and the others of the ontology.
+    /// Additional conditions: `NCU` (no commercial use), `IRB` (with an ethics committee's approval), `TS:12` (use is
+    /// limited to 12 months) and the other modifier codes of the Data Use Ontology.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub modifiers: Vec<String>,
 }

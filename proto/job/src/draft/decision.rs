@@ -47,7 +47,7 @@ pub struct Decision {
     pub text: String,
     /// The option that overrides the decision, as `--flag VALUE`. The value is not quoted for a shell.
     pub option: Option<String>,
-    /// Whether the user should check it before trusting the model.
+    /// Whether the user should check the decision before trusting the model.
     pub warning: bool,
 }
 
@@ -97,7 +97,8 @@ impl Question {
     /// Asks the question, and returns the index of the answer.
     ///
     /// # Errors
-    /// If there is no answer. The message has the question and the options that answer it.
+    /// If there is no answer. The message contains the question and, for each possible answer, the command-line option
+    /// that selects it.
     pub fn answer(mut self, ask: Ask<'_>) -> Result<usize, String> {
         self.text = printable(&self.text);
         ask(&self).filter(|index| *index < self.choices.len()).ok_or_else(|| {

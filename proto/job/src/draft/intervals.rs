@@ -29,7 +29,8 @@ fn round_and_dedup(ends: impl Iterator<Item = f64>) -> Vec<f64> {
 
 fn round_up(end: f64) -> f64 {
     let precision = 10f64.powf(end.log10().floor() - 1.0);
-    // 7 times 0.1 is slightly above 0.7, and must not be rounded up further.
+    // Subtract a tolerance, so that floating-point error (7 * 0.1 is slightly above 0.7) does not round an end up by
+    // one more step.
     let rounded = (end / precision - 1e-9).ceil() * precision;
     format!("{rounded:.1e}").parse().unwrap_or(end)
 }

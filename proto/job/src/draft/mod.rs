@@ -33,7 +33,8 @@ const TABLE_BOUNDS_COMMENT: &str = "# Bounds, values and classes were read from 
 /// The model family used when the author specifies none.
 pub const DEFAULT_FAMILY: &str = FAMILIES[0];
 
-/// Minimum number of records for early stopping in a draft, which holds out an eighth of the records for evaluation.
+/// Minimum number of records for a draft to enable early stopping. Such a draft holds out an eighth of the records for
+/// evaluation.
 const MIN_RECORDS_FOR_STOPPING: u64 = 400;
 
 /// Minimum number of records at which the held-out loss is stable enough for early stopping after 4 evaluations without

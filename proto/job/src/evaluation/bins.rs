@@ -9,15 +9,15 @@ use crate::version::Version;
 /// those bins.
 const MAX_LOG_ODDS: f64 = 8.0;
 
-/// Number of log-odds bins without noise, enough for an AUC that is exact to three digits.
+/// Number of log-odds bins in a job without noise, enough for an AUC that is exact to three digits.
 const NOISELESS_BINS: u32 = 1000;
 
 /// The binning scheme of an evaluation sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bins {
-    /// Negatives and positives of a binary model, by its probability.
+    /// Negative and positive records, binned by a binary model's predicted probability.
     Probability,
-    /// Negatives and positives of a binary model, by the logarithm of its odds, between -8 and 8.
+    /// Negative and positive records, binned by a binary model's predicted log-odds between -8 and 8.
     LogOdds,
     /// Wrong and correct predictions, by the probability of the predicted class. A language model has one bin.
     Confidence,

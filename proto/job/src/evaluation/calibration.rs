@@ -1,4 +1,5 @@
-//! Calibration: how a model's predictions compare with the outcomes, and its loss with that of a constant prediction.
+//! Calibration: how a model's predictions compare with the outcomes, and how its loss compares with that of a constant
+//! prediction.
 //!
 //! This file holds the metrics and the thresholds for warnings. The metrics are computed from the sum of an evaluation
 //! round (`calibration_sum.rs`) or, in simulations, on a test table. They are only reported, and are not an input to

@@ -99,7 +99,7 @@ impl<'a> Counts<'a> {
             .is_some_and(|(negatives, positives)| negatives.min(positives) >= min_records)
     }
 
-    /// Returns the scaled mean absolute error and baseline loss of a regression, each in `[0, 1]`; see
+    /// Returns the mean absolute error and the mean baseline loss of a regression, each scaled to `[0, 1]`; see
     /// [`super::regression_contribution`].
     pub(super) fn regression_means(&self) -> Option<[f64; 2]> {
         let (Bins::Regression { .. }, [_, baseline_only], [error_only, both]) =
@@ -165,8 +165,8 @@ impl<'a> Counts<'a> {
         groups
     }
 
-    /// Returns the noise standard deviation of the accuracy. The numerator has the noise of `bins` values, the
-    /// denominator that of `2 bins`.
+    /// Returns the noise standard deviation of the accuracy. The accuracy's numerator sums `bin_count()` noisy counts,
+    /// and its denominator sums twice as many.
     pub(super) fn accuracy_noise(&self, sigma: f64) -> f64 {
         self.mean_noise(self.accuracy(), sigma)
     }

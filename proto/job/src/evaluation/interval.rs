@@ -46,15 +46,16 @@ pub struct EvaluationMetrics {
     /// window; each window is treated as one observation.
     pub records: f64,
     /// Accuracy. The sampling variance is `p (1 - p) / n`, where n is `records` and
-    /// `p = (correct predictions + 2) / (n + 4)` (Agresti and Coull 1998). Absent for numeric targets.
+    /// `p = (correct predictions + 2) / (n + 4)` (Agresti and Coull 1998). Absent for models that predict numbers or
+    /// counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accuracy: Option<Interval>,
     /// Mean cross-entropy in nats, capped at [`LOSS_CAP`] per record. The interval is wide, because the variance for a
     /// mean L is only known to be at most `L (cap - L)` (Bhatia and Davis 2000).
     ///
-    /// For a network with numeric targets this is the mean squared error, with the same cap. For a numeric label it is
-    /// the mean of `squared error / (2 variance)`, and for a count the mean of
-    /// `deviance / (2 max(1, variance / mean))`, with the label's variance and mean.
+    /// For a custom network that predicts features (`model.target`) instead of a label, this is the mean squared error,
+    /// with the same cap. For a numeric label it is the mean of `squared error / (2 variance)`, and for a count the
+    /// mean of `deviance / (2 max(1, variance / mean))`, with the label's variance and mean.
     pub log_loss: Interval,
     /// A binary model's AUC. The interval covers the sampling variance (Hanley and McNeil 1982) and the binning error.
     pub auc: Option<Interval>,

@@ -4,7 +4,8 @@
 //!
 //! - for a classifier, 1 to a bin of predicted probability;
 //! - for a language model, the fractions of the context window that were predicted wrongly and correctly;
-//! - for a network with numeric targets, 1 to a count (the loss is the mean squared error);
+//! - for a custom network with numeric targets (`model.target`, used instead of a label), 1 to the record count (the
+//!   loss is the mean squared error);
 //! - for a numeric or count label, four shares that sum to 1 and encode the error (`regression_contribution`).
 //!
 //! The holdout split is derived from the values that the job reads from each record, so this job never trains on
@@ -103,13 +104,15 @@ pub struct EvaluationSpec {
     #[serde(default = "default_holdout")]
     pub holdout: f64,
     /// Number of prediction bins in which records are counted: an even number from 2 to 200. A binary model uses twice
-    /// as many, spaced by log-odds. Omit it for language models, networks with a `target` and numeric labels, which
-    /// have no bins.
+    /// this number of bins (or 1000 in a job without noise), evenly spaced in log-odds. Omit the setting if the job
+    /// trains a language model, sets `model.target`, or has a numeric or count label; such jobs have no prediction
+    /// bins.
     #[serde(default = "default_bins")]
     pub bins: u32,
-    /// Noise multiplier of each evaluation release. All possible attempts are charged in advance. By default it is
-    /// derived from `privacy.epsilon`, so that held-out records use their available budget; in a job without `epsilon`
-    /// it is 10.
+    /// Noise multiplier of each evaluation round. The default is derived from `privacy.epsilon`, so that the
+    /// evaluations use the part of that epsilon that is available for held-out records. In a job without
+    /// `privacy.epsilon`, the default is 10. The job's planned privacy cost includes the maximum number of attempts of
+    /// these rounds.
     #[serde(default = "default_noise")]
     #[schemars(default = "crate::serde_defaults::not_given")]
     pub noise_multiplier: f64,
@@ -117,8 +120,9 @@ pub struct EvaluationSpec {
     /// training round. By default there is one evaluation, at the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every: Option<u32>,
-    /// The model to release; by default the last. `best` requires `every` and selects by `stopping.metric`, or
-    /// otherwise by log loss (squared error for numeric targets).
+    /// The model to release; by default the model after the last training round. `best` requires `every`. It compares
+    /// evaluations by `stopping.metric`, or by the metric `log_loss` if `stopping` is not set. For a regression,
+    /// `log_loss` measures squared error or, for counts, deviance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<Keep>,
     /// Ends the job once the metric stops improving; needs `every`.

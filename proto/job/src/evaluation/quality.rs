@@ -13,16 +13,18 @@ pub struct Quality {
     /// Noisy count of held-out records. For a language model, the number of tokens divided by the length of the context
     /// window.
     pub records: f64,
-    /// Accuracy at a threshold of 0.5, or of the most probable class or token. Absent for numeric targets.
+    /// Accuracy at a threshold of 0.5, or of the most probable class or token. Absent for models that predict numbers
+    /// or counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accuracy: Option<f64>,
     /// Half-width of the accuracy's 95 % interval, covering sampling error and noise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accuracy_within: Option<f64>,
-    /// Mean cross-entropy in nats per record or token, capped at [`super::LOSS_CAP`] per record. For numeric targets,
-    /// the mean squared error.
+    /// Mean cross-entropy in nats per record or token, capped at [`super::LOSS_CAP`] per record. For a custom network
+    /// with `model.target`, it is the mean squared error. For a numeric or count label, it is the normalised mean
+    /// squared error or deviance.
     pub log_loss: f64,
-    /// Area under the ROC curve from the bins; of a binary model only.
+    /// Area under the ROC curve, computed from the bins. Present only for a binary model.
     pub auc: Option<f64>,
     /// The AUC's 95 % interval, covering sampling error, noise and binning.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -16,12 +16,13 @@ use crate::spec::{SpecError, require};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Metric {
-    /// Mean cross-entropy in nats; lower is better. For numeric targets it is the mean squared error, and for counts
-    /// the deviance. For a numeric or count label it is halved and measured in label variances.
+    /// Mean cross-entropy in nats; lower is better. For a custom network with `model.target`, it is the mean squared
+    /// error instead. For a numeric label it is `mean squared error / (2 * variance)`, and for a count label
+    /// `mean deviance / (2 * max(1, variance / mean))`, where `variance` and `mean` are those of the label.
     LogLoss,
     /// Fraction of correct predictions; higher is better.
     Accuracy,
-    /// Area under the ROC curve, of a binary model; higher is better.
+    /// Area under the ROC curve (binary models only); higher is better.
     Auc,
 }
 
@@ -31,10 +32,12 @@ pub enum Metric {
 pub struct StoppingSpec {
     /// The metric by which evaluations are compared.
     pub metric: Metric,
-    /// Evaluations in a row without progress after which the job ends, 1 to 1000.
+    /// Number of consecutive evaluations without progress (see `min_improvement`) after which the job ends, from 1
+    /// to 1000.
     pub patience: u32,
-    /// Minimum gain over the last improving evaluation that counts as progress, from 0 to 8 in the metric's unit. The
-    /// default is 1.96 standard deviations of the noise in the difference, so noise alone looks like progress about
+    /// An evaluation counts as progress if its metric is better, by more than this amount, than that of the last
+    /// evaluation that counted as progress. The range is 0 to 8, in the metric's unit. The default is 1.96 standard
+    /// deviations of the noise in the difference between the two evaluations, so noise alone looks like progress about
     /// once in forty comparisons.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_improvement: Option<f64>,
@@ -45,7 +48,7 @@ pub struct StoppingSpec {
 pub struct Reading {
     /// The metric's value.
     pub value: f64,
-    /// Standard deviation of the noise, in the same unit, excluding sampling error.
+    /// Standard deviation of the noise, in the metric's unit, excluding sampling error.
     pub noise: f64,
 }
 
@@ -54,7 +57,7 @@ pub struct Reading {
 pub struct SelectionRules {
     /// The metric by which evaluations are compared.
     pub metric: Metric,
-    /// Evaluations without progress after which the job ends; `None`: it goes on to its last round.
+    /// Evaluations without progress after which the job ends. With `None`, the job runs all its rounds.
     pub patience: Option<u32>,
     /// Minimum gain that counts as progress; `None` derives it from the noise.
     pub min_improvement: Option<f64>,

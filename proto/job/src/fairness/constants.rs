@@ -2,16 +2,17 @@
 //! version (`version/`). The direction round measures the gradient of a fairness gap and the curvature of the loss. The
 //! attribution round then sums each record's score, its estimated influence on that gap.
 
-/// A count is usable if it is this many noise standard deviations above zero. As the denominator of a ratio, such a
-/// count contributes a relative standard error of at most 20 %, and first-order intervals are valid.
+/// A count is usable if it is at least this many noise standard deviations above zero. As the denominator of a ratio,
+/// such a count contributes a relative standard error of at most 20 %, and first-order intervals are valid.
 pub(super) const MIN_SIGNAL_TO_NOISE: f64 = 5.0;
 
 /// Maximum last-layer inputs, including the bias, for direction and attribution rounds. At this width, the direction
 /// round's vector has 80,600 coordinates.
 pub(super) const MAX_WIDTH: usize = 400;
 
-/// Noise multiplier of the direction and attribution rounds relative to the fairness round. They sum over all records
-/// rather than per group, so they remain usable at a quarter of the privacy cost.
+/// Noise multiplier of the direction and attribution rounds relative to the fairness round. The direction and
+/// attribution rounds sum over all records rather than per group, so they remain usable at a quarter of the privacy
+/// cost.
 pub(crate) const ATTRIBUTION_NOISE_FACTOR: f64 = 2.0;
 
 /// Weight of a record's Hessian term (the outer product of its last-layer inputs) in the direction round, and of its

@@ -76,8 +76,8 @@ fn explain_inconclusive(
             legacy::gap_at_limit(&low, &high),
         );
     }
-    // Round the factor on the records up and the noise multiplier down, so that the suggested values still give a
-    // conclusive verdict.
+    // Round up the factor by which the number of records must grow, and round down the noise multiplier, so that the
+    // suggested values still give a conclusive verdict.
     let factor = (factor * 10.0).ceil() / 10.0;
     let reduced_noise = noise_factor
         .map(|noise_factor| (noise_factor * noise * 10.0).floor() / 10.0)

@@ -34,7 +34,8 @@ pub(super) struct Pair {
     /// The amount by which the estimate violates the bound: `difference - bound`, or `bound - ratio`. It is negative if
     /// the estimate is within the bound.
     pub(super) excess: f64,
-    /// Distance from the bound divided by the margin of error. The verdict is conclusive if this is at least 1.
+    /// The estimate's distance from the bound, divided by the margin of error. The verdict is conclusive if this is at
+    /// least 1.
     decisiveness: f64,
     /// The fraction of the variance that is due to noise.
     noise_share: f64,
@@ -43,9 +44,10 @@ pub(super) struct Pair {
 /// Changes that would make an inconclusive verdict conclusive.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Remedy {
-    /// The required factor on the number of records.
+    /// The factor by which the number of records must be multiplied.
     pub(super) records: f64,
-    /// Alternatively, the required factor on the noise's standard deviation, if reducing noise suffices.
+    /// Alternatively, the factor by which the noise's standard deviation must be multiplied, if reducing noise
+    /// suffices.
     pub(super) noise: Option<f64>,
 }
 

@@ -29,7 +29,7 @@ pub(super) struct Rate {
     pub(super) noise: f64,
 }
 
-/// A metric has too few records to be distinguished from noise: the actual and the required number.
+/// The actual and the required record count of a metric that has too few records to be distinguished from noise.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct TooFewRecords {
     pub(super) records: f64,

@@ -9,8 +9,8 @@ use crate::model::layout::{Initial, ParameterLayout};
 use crate::spec::{DataSpec, LabelValues, SpecError, require};
 
 /// Fully connected layers with ReLU between them, ending in one logit (binary cross-entropy), one per class (softmax
-/// cross-entropy), a number (squared error) or the logarithm of a rate (Poisson). An empty `hidden` is logistic, linear or
-/// Poisson regression.
+/// cross-entropy), a number (squared error) or the logarithm of a rate (Poisson). If `hidden` is empty, the model is a
+/// logistic, linear or Poisson regression.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Mlp {

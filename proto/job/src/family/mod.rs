@@ -191,8 +191,8 @@ pub trait Family {
         None
     }
 
-    /// Number of parameters from `inputs` features to `outputs` logits, computed without building the layout; `None` if
-    /// it overflows `u64` or the dimensions are inconsistent.
+    /// Number of parameters of a model with `inputs` features and `outputs` logits, computed without building the
+    /// layout; `None` if it overflows `u64` or the dimensions are inconsistent.
     fn parameters(&self, inputs: u64, outputs: u64) -> Option<u64>;
 
     /// Returns the tensor layout for `inputs` features and `outputs` logits. The caller must already have validated the
@@ -238,7 +238,7 @@ impl Memory {
 }
 
 impl ParameterLayout {
-    /// Layout of a model family from `inputs` features to `outputs` logits.
+    /// Returns the tensor layout of a model with `inputs` features and `outputs` logits.
     pub fn from_model(model: &ModelSpec, inputs: usize, outputs: usize) -> Self {
         model.family().layout(inputs, outputs)
     }
@@ -361,7 +361,7 @@ fn check_plain_label(data: &DataSpec, family: &dyn Family) -> Result<(), SpecErr
     require(data.label.class_weights.is_empty(), "data.label.class_weights", problem)
 }
 
-/// Checks that each (field, value, maximum) lies between 1 and its maximum.
+/// Checks that the value in each (field, value, maximum) tuple lies between 1 and the maximum.
 fn check_all_bounded<const N: usize>(sizes: [(&str, u32, u32); N]) -> ErrorCollector {
     let mut mistakes = ErrorCollector::default();
     for (field, value, max) in sizes {

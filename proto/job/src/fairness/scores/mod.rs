@@ -38,7 +38,7 @@ pub struct Attribution {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<bool>,
     /// Whether only the ranking is meaningful. For a network only the last layer is analysed, so retraining would
-    /// change the gap by more.
+    /// change the gap by more than the estimate.
     pub is_ranked_only: bool,
     /// Agencies, starting with the one whose removal would shrink the gap most. Agencies without a `change` come last.
     pub agencies: Vec<AgencyPart>,
@@ -211,7 +211,8 @@ fn agency_parts(
         exceeds_noise(agency_sums.records(), noise, agency_sums.counts.len())
     };
     let present = || agencies.iter().filter(is_present);
-    // A model away from its optimum, through noise or too few rounds, shifts all scores equally; subtract that shift.
+    // If the model has not converged, because of noise or too few rounds, all scores are shifted equally. Subtract that
+    // shift.
     let (records, total_score) = total(agencies, noise);
     let other_agencies = present().count() as f64 - 1.0;
     let part = |agency_sums: &AgencySums<'_>| {

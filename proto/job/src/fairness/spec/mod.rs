@@ -18,18 +18,19 @@ const MAX_CRITERIA: usize = 16;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FairnessSpec {
-    /// Noise multiplier of the round. Every attempt that it may take is charged in advance. By default it is derived
-    /// from `privacy.epsilon`: the round shares the budget of held-out records with the evaluations. In a job without
-    /// `epsilon` it is 10.
+    /// Noise multiplier of the fairness round. The default is derived from `privacy.epsilon`: this round and the
+    /// evaluations share the part of that epsilon that is available for held-out records. In a job without
+    /// `privacy.epsilon`, the default is 10. The job's planned privacy cost includes the round's maximum number of
+    /// attempts.
     #[serde(default = "default_noise")]
     #[schemars(default = "crate::serde_defaults::not_given")]
     pub noise_multiplier: f64,
-    /// Predicted probability from which a record is predicted positive, in (0, 1).
+    /// Decision threshold, in (0, 1): the lowest predicted probability that counts as a positive prediction.
     #[serde(default = "default_threshold")]
     pub threshold: f64,
-    /// Whether two more rounds estimate each agency's effect on the gap if the model does not pass. The results
-    /// identify each agency by name. Policies must explicitly allow `direction` and `attribution`, and the family must
-    /// be `mlp` or `trees`.
+    /// Whether two more rounds estimate each agency's effect on the gap between groups if the model does not pass the
+    /// fairness gate. The results identify each agency by name. Each agency's policy must explicitly allow the
+    /// operations `direction` and `attribution`, and the model family must be `mlp` or `trees`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub attribution: bool,
     /// The 1 to 16 criteria that the model must meet to pass.
@@ -47,7 +48,8 @@ pub struct GateSpec {
     /// Maximum difference between the metrics of any two groups, in (0, 1).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub difference: Option<f64>,
-    /// Alternatively, the minimum ratio between the metrics of any two groups, in (0, 1). The four-fifths rule is 0.8.
+    /// Minimum ratio of the lower to the higher metric of any two groups, in (0, 1); use 0.8 for the four-fifths rule.
+    /// Set exactly one of `ratio` and `difference`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ratio: Option<f64>,
 }
@@ -66,22 +68,24 @@ pub enum Metric {
     FalsePositiveRate,
     /// Fraction of all records that are predicted correctly.
     Accuracy,
-    /// Mean predicted probability minus the share of positive records; as a difference only.
+    /// Mean predicted probability minus the share of positive records. This metric can be limited with `difference`,
+    /// but not with `ratio`.
     Calibration,
 }
 
-/// `[repair]`: subsamples training records so that all groups have the same positive rate
-/// (Kamiran and Calders 2012, "Data preprocessing techniques for classification without discrimination", section 5.2,
-/// by sampling). `aggregator fairness repair` writes it from what an earlier job has counted.
+/// `[repair]`: subsamples training records so that all groups have the same fraction of positive labels (Kamiran and
+/// Calders 2012, "Data preprocessing techniques for classification without discrimination", section 5.2, by sampling).
+/// `aggregator fairness repair` generates this section from the counts of an earlier job's fairness round.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RepairSpec {
-    /// A column of `data.groups`.
+    /// The column of `data.groups` whose groups are subsampled.
     pub by: String,
-    /// For each group, the fractions of negative and of positive records to keep, in `(0, 1]`. Records in no group are
-    /// all kept.
+    /// One pair `[negative, positive]` for each group of the column `by`: the fractions of the group's negative and
+    /// positive records to keep, each in `(0, 1]`. Records in no group are all kept.
     pub keep: Vec<[f64; 2]>,
-    /// The expected fraction of all records that is kept. It scales the batch size by which training sums are divided.
+    /// The expected fraction of all records that is kept. The expected batch size, by which each training round's sum
+    /// is divided, is multiplied by this fraction.
     pub share: f64,
 }
 

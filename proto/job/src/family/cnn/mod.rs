@@ -18,15 +18,15 @@ pub use shape::{CnnBlock, CnnShape, ImageShape};
 const MICROBATCH: u32 = 64;
 
 /// A convolutional network over images whose pixels are the features, row by row, with the channels of a pixel
-/// adjacent. It has blocks of a convolution (stride 1, no padding), ReLU and max-pooling, then one linear head (LeCun
-/// et al. 1998). Tensors are named and shaped as in PyTorch: `conv1.weight` `[filters, channels, kernel, kernel]`,
-/// `conv1.bias`, ..., `fc.weight`, `fc.bias`.
+/// adjacent. Each block consists of a convolution (stride 1, no padding), ReLU and max-pooling. One linear head follows
+/// the last block (LeCun et al. 1998). Tensors are named and shaped as in PyTorch: `conv1.weight`
+/// `[filters, channels, kernel, kernel]`, `conv1.bias`, ..., `fc.weight`, `fc.bias`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Cnn {
     /// Height, width and channels of an image; their product is the number of features.
     pub image: ImageShape,
-    /// Number of filters in each block.
+    /// Number of filters (output channels), as a list with one entry per block.
     pub channels: Vec<u32>,
     /// Kernel size, the same in every block.
     pub kernel: u32,

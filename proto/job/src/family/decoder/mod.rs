@@ -11,10 +11,9 @@ use crate::model::layout::{Initial, ParameterLayout};
 use crate::serde_defaults::{is_default, is_number, number};
 use crate::spec::{DataSpec, SpecError, require};
 
-/// A causal language model: pre-norm transformer blocks with rotary positions (Su et al. 2021),
-/// a gated feed-forward part (SwiGLU, Shazeer 2020) and tied input and output embeddings.
-/// Tensors are named as in Hugging Face's Llama (`norm = "rms"`) or StableLM (`"layer"`). Context
-/// and vocabulary are set in `data.text`.
+/// A causal language model: pre-norm transformer blocks with rotary positions (Su et al. 2021), a gated feed-forward
+/// part (SwiGLU, Shazeer 2020) and tied input and output embeddings. Tensors are named as in Hugging Face's Llama
+/// (`norm = "rms"`) or StableLM (`"layer"`). The context length and vocabulary are set in `data.text`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Decoder {
@@ -52,7 +51,7 @@ pub enum NormKind {
 }
 
 impl NormKind {
-    /// The stabilising constant added to the variance in both kinds.
+    /// The stabilising constant added to the variance in both RMSNorm and LayerNorm.
     pub const EPSILON: f64 = 1e-5;
 
     /// Returns the number of tensors, each of shape `[width]`, in one normalisation layer.

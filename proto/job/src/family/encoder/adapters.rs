@@ -21,15 +21,15 @@ const ROW_ALIGNMENT: u64 = 16;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoraSpec {
-    /// Rank of A and B.
+    /// Rank of each adapter: the inner dimension of the product of its matrices B and A.
     pub rank: u32,
     /// Scaling numerator: the adapter's output is multiplied by `alpha / rank`.
     pub alpha: f64,
-    /// The linear layers of each block that get an adapter, without duplicates.
+    /// The linear layers of each block that get an adapter. Each may be listed only once.
     pub targets: Vec<LoraTarget>,
     /// Number of final blocks that get adapters; all by default. The output of the earlier blocks never changes, so a
-    /// node caches it and each step computes only the final blocks. With 0, only an encoder's head is trained, which
-    /// tolerates the most noise.
+    /// node caches it and each step computes only the final blocks. With 0, an encoder gets no adapters and only its
+    /// head is trained; this choice tolerates the most noise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layers: Option<u32>,
 }

@@ -1,4 +1,4 @@
-//! The layout of a fully trained encoder. Tensors are named as in Hugging Face's `BertForMaskedLM` and
+//! The layout of an encoder whose weights are all trained. Tensors are named as in Hugging Face's `BertForMaskedLM` and
 //! `BertForSequenceClassification`, but the layout has no pooler layer.
 //!
 //! The output projection for masked tokens is tied to the word embedding.

@@ -27,9 +27,9 @@ pub const ENCODER_EPSILON: f64 = 1e-12;
 
 /// A text encoder (BERT, Devlin et al. 2019). With `base` and `lora`, adapters and a linear head are trained on a
 /// frozen base model to classify texts. Only adapters and head are exchanged, and every node must have the base model.
-/// Without them, the whole encoder is initialised from the job's seed and trained, with tensors named as in Hugging
-/// Face's BERT. It then predicts a label or, if there is none, masked tokens (`masking`). The classification head uses
-/// mean pooling over tokens.
+/// Without `base` and `lora`, the whole encoder is initialised from the job's seed and trained, with tensors named as
+/// in Hugging Face's BERT. It then predicts a label or, if there is none, masked tokens (`masking`). The classification
+/// head uses mean pooling over tokens.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Encoder {
@@ -50,8 +50,9 @@ pub struct Encoder {
     pub heads: u32,
     /// Inner width of the feed-forward part.
     pub hidden: u32,
-    /// Vocabulary size: 256 for bytes, or the number of listed characters plus one, in both cases plus one for a mask
-    /// token; or the size of the tokenizer file's vocabulary.
+    /// Number of token embeddings. It is 256 with the byte tokenizer, and the number of listed characters plus one with
+    /// the character tokenizer. In both cases, add one for the mask token if the job uses `masking` or the base model
+    /// was trained with it. With a tokenizer file, it must be at least the size of that file's vocabulary.
     pub vocabulary: u32,
     /// Number of position embeddings, at least the context length.
     pub positions: u32,
@@ -100,8 +101,8 @@ impl Family for Encoder {
         "encoder"
     }
 
-    /// Policies name a fully trained encoder separately, because it can memorise texts far more easily than adapters on
-    /// a frozen base model can.
+    /// In policies, an encoder whose weights are all trained has its own family name, because it can memorise texts far
+    /// more easily than adapters on a frozen base model can.
     fn policy_name(&self) -> &'static str {
         match (&self.base, self.pairs) {
             (None, _) => "encoder-whole",

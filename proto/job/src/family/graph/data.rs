@@ -100,8 +100,8 @@ impl Graph {
         Err(SpecError::new("model.inputs", problem))
     }
 
-    /// Checks that each embedding index input reads `block` features with bounds 0 and `count - 1`, so that the scaled
-    /// value 1 selects the last row of the embedding table.
+    /// Checks that each embedding index input reads only features of the kind `block` with bounds 0 and `count - 1`, so
+    /// that the scaled value 1 selects the last row of the embedding table.
     fn check_indices(&self, data: &DataSpec, shapes: &[Vec<u64>]) -> Result<(), SpecError> {
         let mut start = 0u64;
         for ((number, input), shape) in self.inputs.iter().enumerate().zip(shapes) {

@@ -10,7 +10,7 @@ use tributary_ledger::canonical_json;
 
 /// How a step appears in the description.
 enum StepDescription {
-    /// A counted layer, with its singular and plural names.
+    /// A type of layer whose occurrences the description counts. Holds the type's singular and plural names.
     Counted(&'static str, &'static str),
     /// A function without weights, listed once under the name that it has in job files.
     Function(String),

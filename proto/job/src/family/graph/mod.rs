@@ -41,10 +41,10 @@ const BYTES_PER_ACTIVATION: u64 = 16;
 pub struct Graph {
     /// The network's inputs, which consume a record's feature values in order.
     pub inputs: Vec<GraphInput>,
-    /// The computation for one record. The last step is the output: `[1, outputs]`, or as many values as the target
-    /// has.
+    /// The computation for one record. The last step produces the network's output, which must have the shape
+    /// `[1, outputs]` or, if `target` is set, as many elements as the target.
     pub steps: Vec<Step>,
-    /// The trainable tensors, in the order of the released file.
+    /// The trainable tensors, in the order in which the released model file lists them.
     pub tensors: Vec<GraphTensor>,
     /// Pretrained weights, from a public file that every agency holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -70,8 +70,9 @@ pub struct GraphInput {
     /// The type of the input's values; `number` by default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub kind: InputKind,
-    /// For `index`: the number of rows in the embedding table. Features are scaled to between 0 and 1, and 1 selects
-    /// the last row.
+    /// For `kind = "index"`: the number of rows in the embedding table. The input's features must be of the kind
+    /// `block`, with `min` 0 and `max` equal to `count - 1`. They are scaled to between 0 and 1, and the scaled value 1
+    /// selects the last row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u32>,
 }

@@ -13,7 +13,8 @@ use crate::spec::{DataSpec, FeatureSpec, SpecError};
 pub enum Target {
     /// The network's own inputs: an autoencoder.
     Inputs,
-    /// The features listed after the network's inputs: a regression with one or more outputs.
+    /// The features of `data.features` that follow those which the network's inputs consume: a regression with one or
+    /// more outputs.
     Features,
 }
 

@@ -28,15 +28,16 @@ pub struct Norm {
     pub x: Value,
     /// The type of normalisation.
     pub kind: NormOver,
-    /// For `group` only: the number of channel groups. One group per channel is instance normalisation.
+    /// For group normalisation only: the number of channel groups. One group per channel is instance normalisation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub groups: Option<u32>,
-    /// For `layer` and `rms`: the number of trailing dimensions to normalise; 1 by default.
+    /// For layer and RMS normalisation: the number of trailing dimensions to normalise; 1 by default.
     #[serde(default = "number::<1>", skip_serializing_if = "is_number::<1>")]
     pub dims: u32,
     /// Added to the variance.
     pub eps: f64,
-    /// Name of the scale tensor, whose shape is `[channels]` or that of the normalised dimensions.
+    /// Name of the scale tensor, whose shape is `[channels]` for group normalisation, and otherwise that of the
+    /// normalised dimensions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weight: Option<String>,
     /// Name of the shift tensor, which has the same shape as the scale.
@@ -86,7 +87,7 @@ pub struct Attention {
     /// Whether a causal mask prevents each query from attending to later keys.
     #[serde(default, skip_serializing_if = "is_default")]
     pub causal: bool,
-    /// The scale of the scores; `1 / sqrt(width)` by default.
+    /// The factor by which the attention scores are multiplied; `1 / sqrt(width)` by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scale: Option<f64>,
 }

@@ -97,7 +97,7 @@ pub struct Softmax {
 pub struct Constant {
     /// The constant's shape.
     pub shape: Vec<u32>,
-    /// The elements in row-major order, or a single number for all.
+    /// The elements in row-major order, or a single number that is used for every element.
     pub values: Vec<f64>,
 }
 

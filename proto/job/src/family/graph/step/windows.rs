@@ -46,7 +46,7 @@ pub struct Pool {
     pub x: Value,
     /// `max` or `mean`.
     pub f: Pooling,
-    /// The windows' size, one number for each dimension.
+    /// The window size, one number per pooled dimension.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub size: Vec<u32>,
     /// The stride per dimension; the window size by default.
@@ -58,10 +58,11 @@ pub struct Pool {
     /// Whether the last window may extend past the input (PyTorch's `ceil_mode`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub ceil: bool,
-    /// Whether a mean leaves padding out.
+    /// Whether mean pooling excludes padding elements from the mean.
     #[serde(default, skip_serializing_if = "is_default")]
     pub without_padding: bool,
-    /// The output size for adaptive pooling, used instead of all window settings.
+    /// The output size for adaptive pooling, one number per pooled dimension. It cannot be combined with `size`,
+    /// `stride`, `padding`, `ceil` or `without_padding`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub to: Vec<u32>,
 }
@@ -106,7 +107,8 @@ pub enum Interpolation {
 pub struct Pad {
     /// The input value.
     pub x: Value,
-    /// Padding before and after each trailing dimension, starting with the last, as in PyTorch.
+    /// Two numbers per padded dimension: how many elements to add at its start and at its end. The list starts with the
+    /// last dimension and proceeds backwards, as in PyTorch.
     pub by: Vec<u32>,
     /// The padding value; 0 by default.
     #[serde(default, skip_serializing_if = "is_default")]
