@@ -51,7 +51,7 @@ pub struct Manifest {
     pub roster: Vec<RosterEntry>,
     /// Ed25519 key that signs the aggregator's protocol messages, hex.
     pub aggregator_key: String,
-    /// Distinguishes two submissions of one specification, hex.
+    /// A hex-encoded value that distinguishes two submissions of the same specification.
     pub nonce: String,
     /// The certified state of the job whose model this one continues. If absent, the model is initialised from the
     /// job's seed.
@@ -75,7 +75,7 @@ pub enum ManifestError {
     /// The text is not valid JSON for a manifest.
     #[error("manifest: {0}")]
     Json(#[from] serde_json::Error),
-    /// Not the canonical form, so its hash would not be unique.
+    /// The manifest is not canonical JSON, so its hash would not be unique.
     #[error("manifest: not in canonical form")]
     NotCanonical,
     /// The manifest version is not supported.

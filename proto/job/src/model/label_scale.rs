@@ -222,7 +222,7 @@ impl LabelScale {
         self.prediction(-self.log_mean_excess as f32, exposure)
     }
 
-    /// Returns the error of a prediction; both arguments are in the label's original unit.
+    /// Returns the error of a prediction. The prediction and the true value are both in the label's original unit.
     #[must_use]
     pub fn error(&self, prediction: f64, label: f64) -> PredictionError {
         let absolute = (prediction - label).abs();

@@ -222,7 +222,7 @@ mod tests {
             (d - personalised, d - personalised)
         );
         assert!(ModelState::decode(&state.encode(), d, plan.numeric_features, 0, &[]).is_err());
-        // Both parts have the initial values of the whole model.
+        // The shared and the personalised tensors start with the same values as in a model that is not split.
         let seed = personalised_job.spec().training.seed;
         let joined =
             personal.join(&state.parameters, &personal.personalised().initial_parameters(seed));

@@ -6,12 +6,12 @@
 //! rounds. Only `+ - * /` are used, in a fixed order, so all parties compute identical results. The node manages its
 //! own c_i.
 //!
-//! **Only the model update is transmitted.** As in the paper every agency takes the same number K of steps, so c_i
-//! changes by `update_i / (K eta) - c`, where `update_i` is the agency's model update and eta is the public local
+//! **Only the model update is transmitted.** As in the paper every agency takes the same number K of local steps, so
+//! c_i changes by `update_i / (K eta) - c`, where `update_i` is the agency's model update and eta is the public local
 //! learning rate. Every party can therefore compute c from the sum of the model updates. If each agency's step count
 //! K_i depended on the size of its table, the changes of c_i would be weighted by 1/K_i and would need a second sum.
-//! Two differently weighted sums can reveal a single agency's vector: with K of (10, 10, 1), ten times the second sum
-//! less the first is nine times the third agency's vector.
+//! Two differently weighted sums can reveal a single agency's vector: with K of (10, 10, 1),
+//! `10 * second sum - first sum` is nine times the third agency's vector.
 
 use crate::spec::{LocalSpec, OptimiserKind, PrivacyMode, SpecError, TrainingSpec, require};
 
@@ -49,9 +49,10 @@ pub(crate) fn power(base: f64, mut exponent: u32) -> f64 {
 /// Updates the server's control variate c after a round.
 ///
 /// An agency's c_i changes by `(x - y_i) / (K eta) - c` (Algorithm 1, line 12, option II), where x is the shared model
-/// and y_i the agency's locally trained model. Hence `c += sum / divisor - share c`. `sums` holds the fixed-point sums
-/// of x - y_i, `divisor` is the fixed-point scale times `K eta` times the number N of all agencies, and `share` is the
-/// fraction of agencies that survived. As in line 17, c thus remains the mean of all c_i, whichever agencies drop out.
+/// and y_i the agency's locally trained model. Hence `c += sum / divisor - share * c`. `sums` holds the fixed-point
+/// sums of x - y_i, `divisor` is the fixed-point scale times `K eta` times the number N of all agencies, and `share` is
+/// the fraction of agencies that survived. As in line 17, c thus remains the mean of all c_i, whichever agencies drop
+/// out.
 pub(crate) fn update_control(
     control: &mut [f32],
     sums: impl Iterator<Item = f64>,
@@ -151,7 +152,7 @@ pub(crate) mod tests {
         let mut sum = vec![0; d];
         sum[0] = units;
         let next = job.apply(&state, &sum, 3).unwrap();
-        // Truncation to integers causes an error of at most 1 / (5 scale).
+        // Truncation to integers causes an error of at most `1 / (5 * scale)`.
         let close = |a: f32, b: f32| (a - b).abs() < 2e-3;
         // The mean update over all five agencies is 7.5, and the server's learning rate is 0.5.
         assert!(close(next.parameters[0], state.parameters[0] - 3.75), "{:?}", next.parameters);

@@ -21,10 +21,10 @@ pub enum Rule {
     Yogi,
 }
 
-/// `[training.server]`: an adaptive server optimiser. With `g` the mean gradient or mean model update, it computes
-/// `m = beta1 m + (1 - beta1) g` and updates the parameters by `p -= learning_rate m / (sqrt(v) + tau)`. The second
-/// moment `v` starts at `tau^2` and follows `rule`. Without this section, the server uses heavy-ball SGD with
-/// `training.momentum`.
+/// `[training.server]`: an adaptive server optimiser. With `g` the mean gradient or mean model update, it computes the
+/// first moment `m = beta1 * m + (1 - beta1) * g` and updates the parameters by
+/// `p -= learning_rate * m / (sqrt(v) + tau)`. The second moment `v` starts at `tau^2` and is updated according to
+/// `rule`. Without this section, the server uses heavy-ball SGD with `training.momentum`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ServerRule {

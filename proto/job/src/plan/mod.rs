@@ -59,7 +59,7 @@ pub struct Plan {
     pub numeric_features: usize,
     /// The forest's update rule, if the model consists of trees.
     pub(crate) forest_grower: Option<ForestGrower>,
-    /// The last training rounds, if they recalibrate the model.
+    /// The calibration rounds at the end of training, if the job recalibrates the model.
     pub(crate) calibration: Option<Calibration>,
     /// The operations other than the main one, in the order of [`Operation::ALL`].
     pub(crate) others: Vec<OperationPlan>,

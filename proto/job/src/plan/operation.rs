@@ -27,9 +27,10 @@ pub struct OperationPlan {
     #[serde(flatten)]
     pub mechanism: Mechanism,
     /// The largest record count that any one agency declares, for which the per-coordinate clamp and the lane width are
-    /// sized. Without noise, a node omits any further records.
+    /// sized. Without noise, a node omits any records beyond this count.
     pub max_records: u64,
-    /// Fraction of the privacy units that is held out. Training excludes them, and evaluation uses only them.
+    /// Fraction of the privacy units that is held out. Training excludes the held-out units, and evaluation uses only
+    /// those units.
     #[serde(skip_serializing_if = "is_default")]
     pub holdout: f64,
     /// Whether evaluation counts each person once, as the mean of their records. Otherwise a person's records are
@@ -197,7 +198,7 @@ impl OperationPlan {
     }
 
     /// Returns warnings about a sum: columns whose variance was not measurable, and metrics affected by clamped counts.
-    /// Training sums have none.
+    /// Training sums produce no warnings.
     #[must_use]
     pub fn remarks(
         &self,

@@ -308,7 +308,7 @@ fn a_language_models_evaluation_counts_tokens_and_is_charged_in_advance() {
     assert_eq!((evaluation.vector_len, evaluation.holdout), (3, 0.2));
     assert_eq!(evaluation.unit, Unit::Person);
     let privacy = plan.privacy.as_ref().unwrap();
-    // Three evaluations and as many spare attempts.
+    // Three evaluations and three spare attempts.
     assert_eq!(charged(&plan, "evaluation"), 6);
     assert!(privacy.epsilon().unwrap().epsilon <= 8.0);
     let without = self::plan(LANGUAGE_MODEL_JOB);

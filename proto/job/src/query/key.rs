@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Column;
 
-/// The partition of rows into cells by one column. The cells are public and independent of the data: the listed ones,
-/// one for all other values, and one for missing values. Bands have no "other" cell: outliers go to the nearest band,
-/// and a band wholly outside the column's bounds is not shown as a group.
+/// The partition of rows into cells by one column. The cells are public and independent of the data: one for each
+/// listed value, one for all other values, and one for missing values. Bands have no "other" cell: outliers go to the
+/// nearest band, and a band wholly outside the column's bounds is not shown as a group.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Key {
@@ -24,7 +24,7 @@ pub enum Key {
         /// The numbers, ascending.
         values: Vec<f64>,
     },
-    /// Bands of one width: band k has the numbers x with `floor(x / width) = k`.
+    /// Bands of equal width: band k contains the numbers x with `floor(x / width) = k`.
     Bands {
         /// A column of numbers.
         column: String,
@@ -74,7 +74,8 @@ impl Key {
         }
     }
 
-    /// The cell of a number; `None` for one that is not listed.
+    /// Returns the index of the cell that contains a number; `None` if the key lists values and the number is not among
+    /// them.
     pub fn cell_for_number(&self, number: f64) -> Option<usize> {
         match self {
             Self::Values { .. } => None,

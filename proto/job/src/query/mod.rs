@@ -55,7 +55,7 @@ pub struct QuerySpec {
     pub tables: Vec<Tally>,
     /// The output columns, and the filter (`HAVING`) and sort order (`ORDER BY`) of the answer's rows.
     pub answer: Selection,
-    /// The privacy unit: a person with all their rows or, if absent, a single row.
+    /// If set, the privacy unit is a person with all their rows. Otherwise it is a single row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<Person>,
     /// Standard deviation of the noise that honest agencies add, divided by the sensitivity. It may be 0, which gives
@@ -102,8 +102,8 @@ pub enum Column {
 pub struct Person {
     /// The person identifier column. Rows without an identifier are ignored.
     pub column: String,
-    /// Maximum rows per person in each table of sums. If a person has more, the agency samples them afresh for each
-    /// query. `u32::MAX`, for answers without noise, keeps all rows.
+    /// Maximum rows per person in each table of sums. If a person has more, the agency draws a new sample of this many
+    /// rows for each query. `u32::MAX`, for answers without noise, keeps all rows.
     pub records: u32,
 }
 

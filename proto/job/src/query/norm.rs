@@ -14,8 +14,8 @@
 //! If the query also has sums over rows, person counts are scaled up. Otherwise the noise that hides a person's many
 //! rows would swamp a count that the person changes by only 1.
 //!
-//! Up to manifest version 9, every row was assumed to reach all tables, and every person `records` cells. That bound
-//! was conservative.
+//! Up to manifest version 9, every row was assumed to reach all tables, and every person to reach `records` cells. That
+//! bound was conservative.
 
 use super::{Person, QuerySpec, Tally, overlap};
 use crate::version::Version;

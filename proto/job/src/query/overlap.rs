@@ -13,7 +13,8 @@ use std::cmp::Reverse;
 use super::Filter;
 use super::partial_evaluation::{Columns, Condition};
 
-/// Maximum condition evaluations before the search settles for its upper bound; a few hundredths of a second.
+/// Maximum condition evaluations before the search settles for its upper bound. That many evaluations take a few
+/// hundredths of a second.
 const SEARCH_BUDGET: usize = 1 << 22;
 
 /// Returns the largest total weight of the tables that one row can reach. Each table is given as its condition and

@@ -12,7 +12,7 @@ pub const MAX_SUMS: usize = 1 << 22;
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tally {
-    /// A row filter in addition to the query's; all rows if absent.
+    /// A row filter that applies in addition to the query's filter. If absent, only the query's filter applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub filter: Option<Filter>,
     /// A histogram within each group, from which quantiles are computed.
@@ -61,7 +61,7 @@ pub enum Measure<'a> {
 pub struct Layout {
     /// Number of cells of each grouping key. The last key varies fastest.
     pub keys: Vec<usize>,
-    /// Number of groups: the product of the keys' cells.
+    /// Number of groups: the product of the keys' cell counts.
     pub groups: usize,
     /// The tables within a group.
     pub tables: Vec<TableLayout>,

@@ -56,7 +56,7 @@ pub enum TimeField {
     DayOfYear,
     /// Day of the week, from 0 for Sunday to 6.
     DayOfWeek,
-    /// Day of the week by ISO 8601, from 1 for Monday to 7.
+    /// Day of the week by ISO 8601, from 1 for Monday to 7 for Sunday.
     Weekday,
     /// Hour of the day, 0 to 23.
     Hour,
@@ -76,7 +76,7 @@ impl TimePart {
         }
     }
 
-    /// Formats a truncated value as the start of its unit; `None` for fields.
+    /// Formats a truncated value as the start of its unit; `None` for `TimePart::Field`.
     #[must_use]
     pub fn format_value(self, number: f64) -> Option<String> {
         match self {

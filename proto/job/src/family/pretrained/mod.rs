@@ -34,7 +34,8 @@ pub struct Pretrained {
     /// Texts per microbatch on a GPU. A CPU processes one text at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub microbatch: Option<u32>,
-    /// The base model's pinned files and architecture. `simulate pin` writes this section, and every party verifies it.
+    /// The base model's pinned files and architecture. `simulate pin` writes this section, and every party verifies its
+    /// contents.
     pub resolved: Resolved,
 }
 
@@ -171,8 +172,8 @@ impl Pretrained {
         self.microbatch.unwrap_or(1)
     }
 
-    /// Whether a single text already exceeds the limits of `check_memory` on a microbatch's positions and logits. Such
-    /// a job needs manifest version 13 or later.
+    /// Whether a single text already exceeds the limits of `check_memory` on the number of token positions and logits
+    /// in a microbatch. Such a job needs manifest version 13 or later.
     pub fn has_long_texts(&self, data: &DataSpec) -> bool {
         let context = data.text.as_ref().map_or(0, |text| text.context);
         check_memory(1, context, self.resolved.network.vocabulary).is_err()

@@ -28,16 +28,16 @@ pub enum DecoderKind {
 pub enum RotaryScaling {
     /// All frequencies are scaled equally.
     Linear {
-        /// Positions are divided by this.
+        /// The number by which position indices are divided.
         factor: f64,
     },
     /// Wavelength-dependent scaling, as in Llama 3.
     Llama3 {
         /// The divisor of the low frequencies (long wavelengths).
         factor: f64,
-        /// Wavelengths above `original_positions` divided by this are fully scaled.
+        /// A frequency is divided by `factor` if its wavelength exceeds `original_positions / low_frequency_factor`.
         low_frequency_factor: f64,
-        /// Wavelengths below `original_positions` divided by this are not scaled.
+        /// A frequency is unchanged if its wavelength is below `original_positions / high_frequency_factor`.
         high_frequency_factor: f64,
         /// The context length with which the model was originally trained.
         original_positions: u32,
@@ -83,7 +83,7 @@ pub struct DecoderNetwork {
     /// Whether queries and keys are normalised head by head.
     #[serde(default, skip_serializing_if = "is_default")]
     pub head_norm: bool,
-    /// Base of the rotary positions; none where positions are learned.
+    /// Base frequency (theta) of the rotary position embeddings; absent if the model has learned position embeddings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rotary_base: Option<f64>,
     /// The scaling of the rotary positions.
@@ -269,7 +269,7 @@ fn parse_llama(config: &Config<'_>, kind: &str) -> Result<DecoderNetwork, String
     let has_sliding_window = !kind.starts_with("qwen") || config.flag("use_sliding_window", false);
     let window =
         if has_sliding_window { config.size_or("sliding_window", positions)? } else { positions };
-    // Newer files keep all rotary position settings in a separate section.
+    // Newer `config.json` files keep all rotary position settings in a separate section.
     let section = config.value("rope_parameters").or_else(|| config.value("rope_scaling"));
     let base = section.and_then(|section| section.get("rope_theta")).and_then(Value::as_f64);
     let bias = config.flag("attention_bias", false);

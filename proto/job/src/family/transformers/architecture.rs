@@ -42,7 +42,7 @@ pub enum Task {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Architecture {
-    /// The `model_type` in the model's `config.json`, which a node's policy must list.
+    /// The `model_type` in the model's `config.json`. A node's policy must list this model type.
     pub model_type: String,
     /// The task for which the model is loaded.
     pub task: Task,
@@ -50,11 +50,13 @@ pub struct Architecture {
     pub parameters: u64,
     /// Number of parameters in the blocks' linear layers, which 4-bit quantisation stores in half a byte each.
     pub linear_parameters: u64,
-    /// Number of blocks; for an encoder-decoder, those of the deeper part.
+    /// Number of transformer blocks. For an encoder-decoder, it is the larger of the encoder's and the decoder's block
+    /// counts.
     pub layers: u32,
     /// Width of a block's output.
     pub width: u32,
-    /// Inner width of a feed-forward part, summed over the experts that a token uses.
+    /// Inner width of a block's feed-forward network. In a mixture-of-experts model, it is the total width of the
+    /// experts that one token uses.
     pub hidden: u32,
     /// Number of attention heads.
     pub heads: u32,
@@ -64,7 +66,7 @@ pub struct Architecture {
     pub dense_attention: bool,
     /// Vocabulary size; 0 for an image model.
     pub vocabulary: u32,
-    /// Maximum context length in tokens; for an image model, the patches of one image.
+    /// Maximum context length in tokens; for an image model, the number of patches in one image.
     pub positions: u32,
     /// The linear layers that can have adapters.
     pub maps: Vec<MapGroup>,
@@ -76,8 +78,8 @@ pub struct Architecture {
 pub struct MapGroup {
     /// The layer's name in the base model, with `{}` for the block index.
     pub name: String,
-    /// The `model.lora.targets` that select the layer. A layer without any is selected only if the job lists all
-    /// targets.
+    /// The layer gets an adapter if `model.lora.targets` contains any of these values. If this list is empty, the layer
+    /// gets an adapter only if `model.lora.targets` lists every possible target.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub targets: Vec<LoraTarget>,
     /// Input width.

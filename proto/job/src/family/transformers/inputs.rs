@@ -17,9 +17,9 @@ pub struct Alphabet {
     /// The token ID for each character of `data.text.tokenizer.characters`, followed by the ID for all unlisted
     /// characters. An ID of -1 drops the character, such as white space in a protein sequence.
     pub tokens: Vec<i32>,
-    /// The token before each text.
+    /// The ID of the token that is inserted before each text.
     pub first: u32,
-    /// The token after each text.
+    /// The ID of the token that is appended to each text.
     pub last: u32,
 }
 
@@ -31,9 +31,9 @@ pub struct Pixels {
     pub height: u32,
     /// The image width in pixels.
     pub width: u32,
-    /// The per-channel mean, subtracted from values between 0 and 1.
+    /// The per-channel mean, which is subtracted from pixel values after they are scaled to between 0 and 1.
     pub mean: Vec<f64>,
-    /// The per-channel standard deviation, by which values are then divided.
+    /// The per-channel standard deviation, by which pixel values are divided after `mean` is subtracted.
     pub std: Vec<f64>,
 }
 

@@ -34,8 +34,8 @@ pub struct Transformers {
     pub base: String,
     /// The adapter settings. `simulate pin` fills in the defaults.
     pub lora: LoraSpec,
-    /// For a model of images: height, width and channels of the images in the table, whose pixels are the features, row
-    /// by row. The trainer resizes them to the size that the base model expects.
+    /// For an image model: the height, width and channel count of the images in the table. A record's features are the
+    /// pixels of one image, in row-major order. The trainer resizes each image to the size that the base model expects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageShape>,
     /// The base model's pinned files and architecture. `simulate pin` writes this section.
@@ -59,7 +59,7 @@ pub struct PinnedBase {
     /// The token IDs of a base model whose tokens are single characters, such as amino acids.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alphabet: Option<Alphabet>,
-    /// For a model of images: the size and normalisation that it expects.
+    /// For an image model: the image size and pixel normalisation that the base model expects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pixels: Option<Pixels>,
 }
@@ -193,7 +193,7 @@ impl Family for Transformers {
             Task::Causal => "CAUSAL_LM",
             Task::Seq2seq => "SEQ_2_SEQ_LM",
             Task::TextClassification => "FEATURE_EXTRACTION",
-            // PEFT's feature extraction passes `input_ids`, which models of images do not accept.
+            // PEFT's feature extraction passes `input_ids`, which image models do not accept.
             Task::ImageClassification => "",
         };
         let base = Some((self.base.as_str(), self.resolved.revision.as_deref()));

@@ -21,7 +21,7 @@ const WEAK_SIGNAL: f64 = 300.0;
 struct Tuning {
     /// Maximum standard deviation of the noise that a score accumulates over all rounds, when the signal is strong.
     max_noise: f64,
-    /// The signal-to-noise ratio from which the signal counts as strong. Below it, `max_noise` is multiplied by
+    /// The signal-to-noise ratio at or above which the signal counts as strong. Below it, `max_noise` is multiplied by
     /// `signal_to_noise / full_signal`.
     full_signal: f64,
     /// Maximum product of step size and curvature. With a momentum of 0.8, descent diverges once this product exceeds

@@ -1,6 +1,6 @@
 //! Contrasts of gradients, which a noisy round sums instead of per-leaf gradients.
 //!
-//! A tree of depth d has `2^d` leaves and as many contrasts (Yates 1937, "The design and analysis of factorial
+//! A tree of depth d has `2^d` leaves and `2^d` contrasts (Yates 1937, "The design and analysis of factorial
 //! experiments"). Each contrast is defined by a subset of the tree's levels. It sums the gradients of all records,
 //! negating a record's gradient if the record goes right at an odd number of those levels. Contrasts of one or two
 //! levels carry nearly all the signal, and omitting the rest lowers the sensitivity.

@@ -70,7 +70,8 @@ impl ForestGrower {
         for (number, tree) in trees.enumerate() {
             for (contrast, sums) in contrasts.iter().zip(tree.chunks_exact(outputs)) {
                 let Some(level) = contrast.level() else { continue };
-                // A stored split has three values, of which the first is its column. `level` counts from the deepest.
+                // A stored split has three values, of which the first is its column. `level` counts upwards from the
+                // tree's deepest level.
                 let split = self.shape.candidate(number).start + 3 * (depth - 1 - level);
                 let offset = self.shape.feature_stats().start
                     + FEATURE_STATS_LEN * parameters[split] as usize;

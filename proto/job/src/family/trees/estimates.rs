@@ -73,8 +73,8 @@ impl Outcomes {
 }
 
 impl Trees {
-    /// Returns the number of counts in the statistics round: per outcome, per bin of each numeric column, and per bin
-    /// and outcome of each categorical column.
+    /// Returns the number of counts in the statistics round: one per outcome, one per bin of each numeric column, and
+    /// one per combination of bin and outcome of each categorical column.
     #[must_use]
     pub fn statistics_counts(&self, outcomes: Outcomes) -> usize {
         let column_counts = |categories: &u32| match categories {

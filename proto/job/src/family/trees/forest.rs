@@ -29,13 +29,13 @@ use super::method::Method;
 /// Number of quantile cuts per column.
 pub const CUTS: usize = 127;
 
-/// Values per stored split: the column, the cut and the side of missing values. For a numeric column, the cut is the
-/// index of the last bin that goes left. For a categorical column, it is the lowest rank that goes right or, if
+/// Values per stored split: the column, the cut and the branch that missing values take. For a numeric column, the cut
+/// is the index of the last bin that goes left. For a categorical column, it is the lowest rank that goes right or, if
 /// negative, the negated seed of a random subset of the categories.
 pub(super) const SPLIT_LEN: usize = 3;
 
-/// Marks a one-versus-rest split of greedy trees, in which only the value whose rank equals the cut goes right. It is
-/// stored instead of the side of missing values.
+/// Marks a one-versus-rest split of greedy trees, in which only the value whose rank equals the cut goes right. The
+/// marker is stored in the field that otherwise holds the branch for missing values.
 pub(super) const ONE_VERSUS_REST: f32 = 2.0;
 
 /// Values per histogram query of greedy trees: the column, and the offset in `0..CUTS` at which the evenly spaced
@@ -45,7 +45,7 @@ pub(super) const QUERY_LEN: usize = 2;
 /// Length of the `tuning` tensor.
 const TUNING_LEN: usize = 2;
 
-/// Per-feature statistics: times evaluated, and total gain.
+/// Number of statistics per feature: how often the feature was evaluated for a split, and its total gain.
 pub(super) const FEATURE_STATS_LEN: usize = 2;
 
 /// Momentum of gradient steps. Newton steps (`SumKind::is_newton`) use no momentum.

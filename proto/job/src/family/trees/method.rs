@@ -10,14 +10,15 @@ use super::forest::MOMENTUM;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Method {
-    /// Random splits. Private modes add all drawn trees; mode `none` adds those with the highest gain. Needs manifest
-    /// version 12.
+    /// Each round draws candidate trees with random splits. With differential privacy, all candidates are added to the
+    /// model; in privacy mode `none`, only those with the highest gain are added. Needs manifest version 12.
     #[default]
     Random,
-    /// For private modes: random splits that favour informative columns, with centred sums and normalised gradients,
-    /// which improve the signal-to-noise ratio. Needs manifest version 13.
+    /// For jobs with differential privacy: random splits that favour informative columns, with centred sums and
+    /// normalised gradients, which improve the signal-to-noise ratio. Needs manifest version 13.
     Centred,
-    /// For mode `none`: every split is the best one in histograms of gradients, as in XGBoost. Needs manifest version 13.
+    /// For privacy mode `none`: each split is chosen from gradient histograms to maximise the gain, as in XGBoost.
+    /// Needs manifest version 13.
     Greedy,
 }
 

@@ -64,34 +64,34 @@ const MAX_GREEDY_GRADIENT: f64 = 4.0;
 
 /// Gradient-boosted trees for tables (Friedman 2001, "Greedy function approximation"). Each level of a tree has one
 /// split. A first round counts records by column, value and outcome, which gives quantiles and an ordering of each
-/// categorical column's values. Features need no scaling, and each split has a direction for missing values. All
-/// settings have defaults derived from the job.
+/// categorical column's values. Features need no scaling, and each split specifies which branch missing values take.
+/// All settings have defaults derived from the job.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Trees {
-    /// How splits and leaves are found. The default is `greedy` in mode `none` and `centred` in private modes. It is
-    /// `random` if the job sets `trees_per_round`, `candidates` or `privacy.clip_norm`, or if an agency's software is
-    /// too old for the others.
+    /// The method that chooses splits and leaf values. The default is `greedy` in privacy mode `none` and `centred` in
+    /// the other modes. However, the default is `random` if the job sets `trees_per_round`, `candidates` or
+    /// `privacy.clip_norm`, or if an agency's software is too old for the other two methods.
     #[serde(default, skip_serializing_if = "is_default")]
     pub method: Method,
     /// Tree depth, 1 to 8.
     #[serde(default)]
     pub depth: u32,
-    /// Trees that are added in each round of training. All are fitted to the same gradients. With method `greedy` it
+    /// Number of trees that each training round adds. All are fitted to the same gradients. With method `greedy` it
     /// is 1.
     #[serde(default)]
     pub trees_per_round: u32,
     /// With method `greedy`, the number of columns examined for each split. Otherwise, the number of random trees drawn
-    /// per round. Mode `none` adds those with the highest gain; private modes add all, because every drawn tree
-    /// increases the noise.
+    /// per round. In privacy mode `none`, the `trees_per_round` drawn trees with the highest gain are added to the
+    /// model. In the other modes all drawn trees are added, because every drawn tree increases the noise.
     #[serde(default)]
     pub candidates: u32,
-    /// With method `centred`, the maximum number of histogram bins per numeric column in the first round, 2 to 156. The
-    /// default depends on the number of records and the noise.
+    /// With method `centred`, the maximum number of histogram bins per numeric column in the statistics round that
+    /// precedes training, from 2 to 156. The default depends on the number of records and the noise.
     #[serde(default, skip_serializing_if = "is_default")]
     pub histogram_bins: u32,
-    /// The model's capacity in trees; by default, as many as its rounds add. A job that continues another job's model
-    /// needs capacity for the trees of both.
+    /// Maximum number of trees in the model; by default, the number that the job's rounds add. If the job continues
+    /// another job's model, this number must cover the trees of both jobs.
     #[serde(default)]
     pub trees: u32,
     /// For time-to-event jobs only: increasing end points of the time intervals, in the unit of the durations. The

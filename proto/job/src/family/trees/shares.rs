@@ -14,8 +14,8 @@ const SMOOTHING: f64 = 1.0 / (CUTS + 1) as f64;
 /// The estimated share of records in each [bin](super::bin) of each column. A column's shares are positive and sum to 1.
 ///
 /// A forest without marginals has only quantiles. Quantiles do not give the number of missing values, so the bin for
-/// missing values gets only the smoothing. Nor do they show which category is more frequent in a column with two
-/// categories. Returns `None` if `parameters` is too short.
+/// missing values gets only its part of `SMOOTHING`. Nor do they show which category is more frequent in a column with
+/// two categories. Returns `None` if `parameters` is too short.
 #[must_use]
 pub fn bin_shares(trees: &Trees, outputs: usize, parameters: &[f32]) -> Option<Vec<Vec<f64>>> {
     let shape = Shape::new(trees, outputs);

@@ -1,7 +1,8 @@
 //! A model state whose model-sized vectors are spooled to scratch storage, with a server step that works in chunks.
 //!
 //! The aggregator uses this form because it trains nothing and needs no model in memory. Only the outline, which is the
-//! state without those vectors, stays in memory. Bytes and hashes equal those of [`ModelState`] and [`Job::apply`].
+//! state without those vectors, stays in memory. The encoded state and its hash are the same as with [`ModelState`] and
+//! [`Job::apply`].
 
 use std::io;
 use std::ops::Range;

@@ -104,7 +104,7 @@ impl Predecessor {
 }
 
 /// Checks that a new job can continue the job with this manifest. Both need the same model, inputs and shared tensors,
-/// so that parameters keep their meaning. The new job may not evaluate on records that the old one trained on, and a
+/// so that parameters keep their meaning. The new job must not evaluate on records that the old one trained on, and a
 /// project's model must stay in its project. Agencies, rounds, learning rates and noise may differ.
 ///
 /// # Errors

@@ -43,7 +43,7 @@ pub struct ModelState {
 pub struct Normalisation {
     /// Mean of `u` per numeric feature.
     pub mean: Vec<f32>,
-    /// One over the standard deviation of `u` per numeric feature.
+    /// The reciprocal of the standard deviation of `u`, for each numeric feature.
     pub inverse_sd: Vec<f32>,
 }
 
@@ -65,7 +65,7 @@ const ADAM_BETA2_AND_EPSILON: (f32, f32) = (0.99, 1e-8);
 /// The noise model for a statistics round's sums.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Noise {
-    /// The standard deviation per value; 0 without noise.
+    /// The standard deviation of the noise in each value of the sum; 0 without noise.
     InSums(f64),
     /// Manifest version 1 ignores the noise and floors every variance at 1e-4.
     AsInVersion1,
@@ -85,7 +85,7 @@ const MIN_VARIANCE: f64 = 1e-13;
 impl Moments {
     /// Estimates the mean m and variance v from the count n, the sum t and the sum of squares q. By the delta method,
     /// noise of standard deviation s in each of n, t and q gives `v = q / n - (t / n)^2` a standard error of
-    /// `s / n sqrt(1 + 4 m^2 + (v - m^2)^2)`. The variance floor is twice that standard error.
+    /// `(s / n) * sqrt(1 + 4 m^2 + (v - m^2)^2)`. The variance floor is twice that standard error.
     fn from_sums(moments: &[f64], noise: Noise) -> Self {
         let count = moments[0].max(1.0);
         let mean = (moments[1] / count).clamp(-1.0, 1.0);
@@ -360,7 +360,7 @@ mod tests {
         let rule = AdaptiveClip { quantile: 0.5, learning_rate: 0.2, count_noise: None };
         let mut s = state();
         let plain = s.encode();
-        // If all 100 units are within the norm it shrinks, if none are it grows, and at half it is unchanged.
+        // The clip norm shrinks if none of the 100 units is clipped, grows if all are, and is unchanged if half are.
         s.adapt_clip(&rule, 50.0, 100.0);
         assert_eq!(s.clip_factor(), 0.9);
         s.adapt_clip(&rule, -50.0, 100.0);

@@ -29,7 +29,7 @@ pub enum AttemptKind {
     Empty,
 }
 
-/// The attempt kind and survivor count behind a round's sum.
+/// The kind and the survivor count of the attempt that produced a round's sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Summands {
     /// The kind of the attempt that unmasked the sum.
@@ -39,7 +39,7 @@ pub struct Summands {
     pub survivors: usize,
 }
 
-/// A sum of this many vectors from an attempt without dropouts.
+/// Describes a sum of `survivors` vectors from an attempt without dropouts.
 impl From<usize> for Summands {
     fn from(survivors: usize) -> Self {
         Self { kind: AttemptKind::WholeCohort, survivors }

@@ -297,7 +297,7 @@ impl<'a> AnswerRows<'a> {
         Ok(Answer { columns, rows })
     }
 
-    /// Returns the groups that are shown, and the rest merged into one.
+    /// Returns the groups that are shown separately, and one group that merges all the others.
     fn groups(&self, total: &[i64]) -> Result<(Vec<Group>, Option<Group>), SpecError> {
         let size = self.group_size_count()?;
         let noise = self.accuracy.noise(&size, 1);
@@ -324,7 +324,8 @@ impl<'a> AnswerRows<'a> {
         Ok((shown, shows_merged_group.then_some(others)))
     }
 
-    /// Returns the least noisy row count among the tables without a filter, or else the first table's row count.
+    /// Returns the least noisy row count among the tables of sums that have no filter. If there is no such count,
+    /// returns the first table's row count.
     fn group_size_count(&self) -> Result<Count, SpecError> {
         let rows_of = |table: u32| Sums::new(self.spec, &self.layout, table)?.rows();
         let all = (0..).zip(&self.spec.tables).filter(|(_, tally)| tally.filter.is_none());

@@ -270,6 +270,6 @@ fn intervals_reach_their_nominal_coverage() {
         }
     }
     assert!(covered.iter().all(|covered| *covered >= 920), "of {trials}: {covered:?}");
-    // Intervals are no wider than necessary, except that a quantile's is widened by a band.
+    // Intervals are no wider than necessary, except that a quantile's interval is widened by one histogram band.
     assert!(covered[..5].iter().all(|covered| *covered <= 985), "of {trials}: {covered:?}");
 }

@@ -119,8 +119,9 @@ pub enum Operator {
 }
 
 /// A formula with its sums resolved to vector indices. `n` counts the rows in which the columns are present, and
-/// `product` is the index of the sum of the two columns' products. For a quantile, `at` is the level, and `shift` is
-/// the index of the -1 or 1 that moves the quantile to the lower or upper end of its histogram band (see `value`).
+/// `product` is the index of the sum of the two columns' products. For a quantile, `at` is the quantile level (0.5 for
+/// the median), and `shift` is the index of the -1 or 1 that moves the quantile to the lower or upper end of its
+/// histogram band (see `value`).
 #[derive(Debug)]
 pub(super) enum CompiledFormula<'a> {
     Number(f64),
@@ -483,8 +484,8 @@ impl<'a> Sums<'a> {
         Some((self.present(columns)?, self.scaled_column(columns, columns.first()?, squares)?))
     }
 
-    /// Returns the row count, the sums of both columns, and the index of their product. The sum of squares is required
-    /// for `x`, and also for `y` if `squares` is set.
+    /// Returns the row count, the sums of both columns, and the index of the sum of their products. The sum of squares
+    /// is required for `x`, and also for `y` if `squares` is set.
     fn bivariate(
         &self,
         x: &str,

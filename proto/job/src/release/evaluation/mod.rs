@@ -1,5 +1,5 @@
 //! The evaluation operation, which sums counts and losses on held-out records. Its results determine early stopping and
-//! the best parameters, from the plan and the state alone.
+//! the best parameters. Both decisions are computed from the plan and the state alone.
 
 use serde::{Deserialize, Serialize};
 use tributary_dp::Unit;
@@ -29,9 +29,9 @@ pub struct EvaluationPoint {
 /// Which parameters are released, and how they were chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ModelSelection {
-    /// Training rounds that the released parameters have seen.
+    /// Number of training rounds that produced the released parameters.
     pub trained: u32,
-    /// The evaluation (counted from 0) that measured them; `None` if none did.
+    /// The evaluation (counted from 0) that measured the released parameters; `None` if none did.
     pub evaluation: Option<u32>,
     /// Number of planned evaluations, all of which could influence the selection.
     pub planned_evaluations: u32,
