@@ -264,7 +264,8 @@ pub(crate) fn metadata(bytes: &[u8]) -> Result<BTreeMap<String, String>, SafeTen
     Ok(header.metadata().clone().unwrap_or_default().into_iter().collect())
 }
 
-/// Re-encodes a file with canonically ordered header keys; the library writes them in hash order.
+/// Re-encodes a file with canonically ordered header keys; the safetensors library writes them in the iteration order
+/// of a hash map.
 pub(crate) fn sorted_header(bytes: &[u8]) -> Result<Vec<u8>, ExportError> {
     let (length, _) = SafeTensors::read_metadata(bytes)?;
     let (header, data) = bytes[8..].split_at(length);

@@ -68,9 +68,9 @@ impl PlanInputs<'_> {
         clip_norm: f64,
         noise_multiplier: f64,
     ) -> ReleaseParameters {
-        // The limit to which each coordinate is clamped and the integer width are sized for `units` privacy units per
-        // node. This suffices for larger tables too: measurements sample only about that many units, and the units'
-        // gradients rarely all add up in one coordinate.
+        // Both the per-coordinate clamp and the integer width are sized for `units` privacy units per node. This
+        // suffices for larger tables too: measurements sample only about that many units, and the units' gradients
+        // rarely all add up in one coordinate.
         let units = if self.is_large() { MAX_MEASURED_RECORDS } else { self.max_records };
         ReleaseParameters {
             clip_norm,

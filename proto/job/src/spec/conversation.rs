@@ -38,17 +38,18 @@ impl ChatRole {
     }
 }
 
-/// The text that precedes a message of each role. A role without a text cannot come next.
+/// The text that precedes a message of each role. If a role is omitted, a message of that role is not allowed at this
+/// point of the conversation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NextMessage {
-    /// Before a system message.
+    /// The text inserted if the next message is a system message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system: Option<String>,
-    /// Before a user message.
+    /// The text inserted if the next message is a user message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// Before an assistant message.
+    /// The text inserted if the next message is an assistant message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assistant: Option<String>,
 }
@@ -57,15 +58,16 @@ pub struct NextMessage {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChatFormat {
-    /// At the start of a conversation.
+    /// The text inserted at the start of a conversation, for each role that the first message may have.
     pub start: NextMessage,
-    /// After a system message.
+    /// The text inserted after a system message, for each role that the next message may have.
     pub after_system: NextMessage,
-    /// After a user message.
+    /// The text inserted after a user message, for each role that the next message may have.
     pub after_user: NextMessage,
-    /// After an assistant message and its `data.text.end`.
+    /// The text inserted after an assistant message and its terminator (`data.text.end`), for each role that the next
+    /// message may have.
     pub after_assistant: NextMessage,
-    /// Added directly before the last assistant message, such as the empty `<think>` block of Qwen3.
+    /// The text inserted directly before the last assistant message, such as the empty `<think>` block of Qwen3.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub before_last_answer: String,
     /// The roles whose messages are trimmed of surrounding white space.

@@ -13,7 +13,7 @@ use crate::serde_defaults::is_default;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum FeatureSpec {
-    /// One input. Values are clamped to `[min, max]`, transformed and scaled.
+    /// A numeric column, which becomes one model input. Values are clamped to `[min, max]`, transformed and scaled.
     Numeric {
         /// Source column.
         column: String,
@@ -21,31 +21,31 @@ pub enum FeatureSpec {
         min: f64,
         /// Public upper bound, before the transform.
         max: f64,
-        /// Applied after clamping.
+        /// The function that is applied to each value after clamping and before scaling.
         #[serde(default)]
         transform: Transform,
         /// The scaling of the input.
         #[serde(default, skip_serializing_if = "is_default")]
         scaling: Scaling,
     },
-    /// A one-hot encoded categorical column. An unlisted or missing value is all zeros.
+    /// A one-hot encoded categorical column. An unlisted or missing value is encoded as all zeros.
     Category {
         /// Source column.
         column: String,
-        /// The values, fixed by the job.
+        /// The category values. Each gets one position in the one-hot encoding.
         values: Vec<String>,
     },
-    /// Many columns of one kind, such as the pixels of an image: `prefix0` to `prefix{count-1}`,
-    /// one input each, clamped to `[min, max]` and scaled to `[0, 1]`; an empty cell is 0. Takes no
-    /// part in the statistics round.
+    /// Many columns of one kind, such as the pixels of an image. Their names are `prefix` followed by a number from 0
+    /// to `count - 1`. Each column becomes one model input, clamped to `[min, max]` and scaled to `[0, 1]`; an empty
+    /// cell gives the input 0. The columns are not standardised by the statistics round.
     Block {
         /// The common prefix of the column names.
         prefix: String,
         /// Number of columns.
         count: u32,
-        /// Public lower bound, becomes 0.
+        /// Public lower bound, which is scaled to 0.
         min: f64,
-        /// Public upper bound, becomes 1.
+        /// Public upper bound, which is scaled to 1.
         max: f64,
     },
 }

@@ -20,11 +20,11 @@ const MAX_GROUPS: usize = 16;
 pub struct GroupSpec {
     /// Source column. It need not be a feature.
     pub column: String,
-    /// 2 to 16 values, a group each.
+    /// A list of 2 to 16 values of the column, each of which defines one group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<String>,
-    /// Alternatively, 1 to 15 increasing boundaries between groups. `[40, 65]` gives the groups below 40, from 40 to
-    /// below 65, and 65 or more.
+    /// For a numeric column, instead of `values`: 1 to 15 increasing boundaries between groups. `[40, 65]` gives the
+    /// groups below 40, from 40 to below 65, and 65 or more.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub edges: Vec<f64>,
 }

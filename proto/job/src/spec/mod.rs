@@ -80,7 +80,8 @@ pub struct JobSpec {
     /// The model's purpose, in a sentence for data stewards. At most 256 printable characters, because nodes display
     /// and log it.
     pub description: String,
-    /// Agencies that form the roster, in roster order. Distinct, at least three.
+    /// Names of the participating agencies: at least three, without duplicates. The job's roster lists them in this
+    /// order.
     pub agencies: Vec<String>,
     /// Name under which every agency has registered its dataset.
     pub dataset: String,
@@ -111,8 +112,8 @@ pub struct JobSpec {
     /// The author's text for the model card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card: Option<CardSpec>,
-    /// Secure aggregation thresholds. By default a fifth of the agencies may collude, and a fifth (at least one; a
-    /// tenth above 128 agencies) may drop out of a round.
+    /// Secure aggregation thresholds. If the whole section is omitted, a fifth of the agencies may collude, and a fifth
+    /// (but at least one agency) may drop out of a round. With more than 128 agencies, only a tenth may then drop out.
     #[serde(default = "SecureAggregationSpec::usual")]
     pub secure_aggregation: SecureAggregationSpec,
     /// The query, for a job without a model; see [`JobSpec::from_query`].
@@ -123,8 +124,8 @@ pub struct JobSpec {
     /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub study: Option<String>,
-    /// Name of the project to which the job belongs. Only its members see the job, and only agencies that have joined
-    /// it take part.
+    /// Name of the project to which the job belongs. Only the project's members see the job, and only agencies that
+    /// have joined the project take part.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// The settings that the file omits, which [`JobSpec::resolve_defaults`] chooses.

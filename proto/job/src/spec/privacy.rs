@@ -17,8 +17,8 @@ pub enum PrivacyMode {
     Record,
     /// Protects the addition or removal of all of one person's records at an agency, with distributed noise.
     Person,
-    /// Protects the addition or removal of one record (or person). Every node adds the full noise and trusts no other
-    /// party.
+    /// Protects the addition or removal of one record, or of one person's records if `data.person_column` is set. Every
+    /// node adds the full noise and trusts no other party.
     RecordLocal,
     /// Protects an agency's whole model update, with distributed noise. Intended for hundreds of agencies.
     Silo,
@@ -95,7 +95,7 @@ impl PrivacyMode {
     }
 }
 
-/// Privacy parameters. Exactly one of `epsilon` and `noise_multiplier` is given in a private mode.
+/// Privacy parameters. In every mode except `none`, set exactly one of `epsilon` and `noise_multiplier`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PrivacySpec {
@@ -111,17 +111,19 @@ pub struct PrivacySpec {
     /// Delta for the whole job. Needed in every mode but `none`.
     #[serde(default = "not_given")]
     pub delta: f64,
-    /// L2 bound of one record's gradient. The default depends on the model; in mode `none` it is 10.
+    /// The L2 norm to which each privacy unit's gradient or model update is clipped. The default depends on the model;
+    /// in mode `none` it is 10.
     #[serde(default = "not_given")]
     pub clip_norm: f64,
     /// Poisson sampling rate of records per training round. The default depends on the declared records; in mode `none`
     /// it is 1.
     #[serde(default = "not_given")]
     pub sampling_rate: f64,
-    /// Noise multiplier of the one statistics round (means and variances). Each attempt the round may take
-    /// (`max_attempts`) is charged in advance. By default it is derived from `epsilon`, so that the round takes at most
-    /// 8 % of the job's budget, and is at least 20; in a job without `epsilon` it is 20. For boosted trees, the
-    /// statistics round takes about a tenth of the budget.
+    /// Noise multiplier of the statistics round, which estimates the features' means and variances before training. The
+    /// job's planned privacy cost includes `secure_aggregation.max_attempts` attempts of this round. The default is the
+    /// larger of 20 and the multiplier at which these attempts use 8 % of the job's privacy budget. In a job without
+    /// `epsilon`, the default is 20. For boosted trees, the default multiplier uses about a tenth of the budget (a
+    /// thirtieth with method `random`).
     #[serde(default = "default_statistics_noise")]
     #[schemars(default = "not_given")]
     pub statistics_noise_multiplier: f64,
@@ -135,16 +137,16 @@ pub struct PrivacySpec {
     pub compact: Option<Compact>,
 }
 
-/// Adaptive clipping (Andrew et al. 2021, "Differentially private learning with adaptive clipping"):
-/// each training round also releases how many units were within the clip norm, and every party computes
-/// the next clip norm from it.
+/// Adaptive clipping (Andrew et al. 2021, "Differentially private learning with adaptive clipping"): each training
+/// round also releases a noisy count of the privacy units that were not clipped, and every party computes the next clip
+/// norm from that count.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AdaptiveClip {
     /// Target fraction of privacy units that are not clipped, in (0, 1).
     pub quantile: f64,
-    /// The clip norm's learning rate. Each round multiplies the norm by `1 - learning_rate (b - quantile)`, where b is
-    /// the noisy fraction of unclipped privacy units.
+    /// The clip norm's learning rate. Each round multiplies the norm by `1 - learning_rate * (b - quantile)`, where b
+    /// is the noisy fraction of unclipped privacy units.
     pub learning_rate: f64,
     /// Standard deviation of the noise that honest agencies add to the count of unclipped privacy units. The default is
     /// a twentieth of the expected batch size.

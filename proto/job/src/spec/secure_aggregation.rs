@@ -21,26 +21,32 @@ const SPARSE_DROPOUT: f64 = 0.1;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SecureAggregationSpec {
-    /// Fraction gamma of the roster that may collude with the aggregator; at least one agency is counted.
+    /// Fraction of the job's agencies that may collude with the aggregator (gamma in the protocol). At least one
+    /// colluding agency is assumed, even if this is 0.
     pub corrupt_fraction: f64,
-    /// Fraction delta of the roster that may drop out of a round. The default falls to 0.1 if the roster is too large
-    /// for 0.2 (from about 360 agencies if a fifth may collude). A job in mode "none" waits for all agencies.
+    /// Fraction of the job's agencies that may drop out of a round (delta in the protocol, unrelated to
+    /// `privacy.delta`). If this section is present but omits the setting, the default is 0.2, or 0.1 if the protocol
+    /// cannot tolerate 0.2 with that many agencies (above about 360 agencies with `corrupt_fraction = 0.2`). A job in
+    /// mode "none" waits for all agencies.
     pub dropout_fraction: f64,
-    /// Minimum number of survivors whose sum may be unmasked. It applies if it exceeds the derived threshold.
+    /// Minimum number of agencies that a sum must include before it may be unmasked. The effective minimum is the
+    /// larger of this value and the threshold derived from `corrupt_fraction` and `dropout_fraction`.
     pub min_survivors: u16,
-    /// Attempts per round before the job stops.
+    /// Maximum number of attempts per round, including the first, before the job stops.
     pub max_attempts: u16,
-    /// Number of charged attempts that may fail in the whole job. Each failed training attempt uses up one round
-    /// without changing the model, and unused spare attempts cost nothing. However, the job behaves as if
-    /// `reserve_spare_attempts` were set if it has fewer than 4 rounds, or if `spare_attempts` exceeds both 10 and half
-    /// the number of rounds.
+    /// Number of attempts, over the whole job, that may fail after they were charged to the privacy budget. Each such
+    /// training attempt uses up one round without changing the model, and unused spare attempts cost nothing. However,
+    /// the job behaves as if `reserve_spare_attempts` were set if it has fewer than 4 rounds, or if `spare_attempts`
+    /// exceeds both 10 and half the number of rounds.
     pub spare_attempts: u32,
-    /// Repeat a training round whose charged attempt failed. The spare attempts are then charged in advance, on top of
-    /// the rounds, which takes more noise for the same epsilon.
+    /// Whether to repeat a training round, instead of skipping it, if an attempt fails after it was charged to the
+    /// privacy budget. The job's planned privacy cost then includes all `spare_attempts` in addition to the training
+    /// rounds, so the same epsilon requires more noise.
     #[serde(skip_serializing_if = "is_default")]
     pub reserve_spare_attempts: bool,
     /// Calibrate the noise of every attempt for the smallest permitted number of survivors. By default a round is first
-    /// tried with noise for its whole cohort, and repeated with more noise if an agency drops out.
+    /// tried with noise calibrated on the assumption that no invited agency drops out, and is repeated with more noise
+    /// if an agency drops out.
     #[serde(skip_serializing_if = "is_default")]
     pub always_allow_dropouts: bool,
 }

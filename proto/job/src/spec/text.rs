@@ -36,27 +36,29 @@ pub struct TextSpec {
     #[serde(alias = "tokeniser")]
     pub tokenizer: TokenizerSpec,
     /// Whether the model predicts masked tokens instead of the next token, for an encoder without a label; see
-    /// `model.masking`. The mask token is added after the bytes or characters, or taken from the tokenizer file
-    /// (`[MASK]`, `<mask>`).
+    /// `model.masking`. With the byte or character tokenizer, the mask token is appended to the vocabulary. With a
+    /// tokenizer file, it is that file's `[MASK]` or `<mask>` token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub masked: bool,
     /// The prompt that precedes each answer and is excluded from the loss, with column names in braces, as in
-    /// `"Summarise this report:\\n{report}\\n"`. Write a literal brace twice. With a prompt, each row is one record. If
-    /// a row is longer than the context, the prompt may fill at least half of the context: long cells and the answer
-    /// are truncated.
+    /// `"Summarise this report:\\n{report}\\n"`. Write `{{` or `}}` for a literal brace. With a prompt, each row is one
+    /// record. If the prompt and answer together exceed the context, the prompt is limited to half of the context or to
+    /// the space that the answer leaves, whichever is larger. The longest column values in the prompt are truncated to
+    /// meet that limit, and the answer is truncated to the remaining space.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
     /// The text that the model learns to write after each answer; by default the end-of-text token. Without a prompt,
-    /// it is the single token that separates texts. Special tokens may be written by name here and in `prompt`; in
-    /// cells, such names are plain text.
+    /// this setting must be a single token, which is used as the separator between texts. Special tokens may be written
+    /// by name here and in `prompt`; in the dataset's values, such names are tokenized as plain text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<String>,
     /// A second text column. The label states whether a row's two texts belong together, like a question and its
     /// answer. Each text gets half of the context.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pair: Option<String>,
-    /// For a column of conversations: the fixed texts that the model's chat template puts around the messages. Set
-    /// `messages` instead of `column`, and `simulate pin` writes this section.
+    /// For a column of conversations: the fixed texts that the model's chat template puts around the messages. To
+    /// generate this section, name the column in `data.text.messages` instead of `data.text.column`, then run
+    /// `simulate pin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conversation: Option<ChatFormat>,
     /// Whether a long answer may displace its prompt, as before manifest version 13. Job files cannot set it:
@@ -76,8 +78,8 @@ pub enum TokenizerSpec {
         /// The characters, without duplicates. They must include a line feed.
         characters: String,
     },
-    /// A Hugging Face `tokenizer.json`. Its special tokens are added if the texts have a label. Every node must have
-    /// the file.
+    /// A Hugging Face `tokenizer.json`. If the job has a label, the tokenizer adds its special tokens to each text.
+    /// Every node must have the file.
     File {
         /// SHA-256 of the file, hex.
         sha256: String,

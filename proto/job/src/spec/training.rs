@@ -9,7 +9,7 @@ use super::{ErrorCollector, SpecError};
 use crate::model::server_rule::ServerRule;
 use crate::serde_defaults::is_default;
 
-/// Rounds, and the server's optimiser on the summed, clipped, noised gradients.
+/// Rounds, and the server's optimiser, which is applied to the summed, clipped, noised gradients.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TrainingSpec {
@@ -17,20 +17,23 @@ pub struct TrainingSpec {
     /// records.
     #[schemars(default = "no_schema_default")]
     pub rounds: u32,
-    /// Number of final rounds that recalibrate the model instead of training it. They fit a scale and a shift of its
-    /// scores, so that predicted probabilities or values are correct on average, and have the same privacy cost as
-    /// other rounds. The default is an eighth of `rounds` (3 to 12) in a private job that has a label and omits
-    /// `privacy.clip_norm`, and otherwise 0. Needs manifest version 13.
+    /// Number of final rounds, included in `rounds`, that recalibrate the model instead of training it. They fit a
+    /// scale and a shift of its scores, so that predicted probabilities or values are correct on average, and have the
+    /// same privacy cost as other rounds. The default is `rounds / 8`, clamped to between 3 and 12, in a private job
+    /// that has a label and at least 12 rounds, omits `privacy.clip_norm`, and uses neither fairness attribution nor
+    /// the tree method `random`. Otherwise the default is 0. Needs manifest version 13.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(default = "no_schema_default")]
     pub calibration_rounds: u32,
     /// Learning rate of the first round. The default depends on the model, epsilon and the declared records. If the job
-    /// sets no optimiser setting at all, the optimiser is chosen in the same way.
+    /// omits all of `learning_rate`, `final_learning_rate`, `momentum`, `optimiser`, `server` and `local`, then the
+    /// optimiser, momentum and final learning rate also get derived defaults.
     #[schemars(default = "no_schema_default")]
     pub learning_rate: f32,
-    /// Learning rate of the last round; linear in between. Defaults to `learning_rate`.
+    /// Learning rate of the last training round before any calibration rounds. The rate changes linearly from
+    /// `learning_rate` to this value. Defaults to `learning_rate`.
     pub final_learning_rate: Option<f32>,
-    /// Heavy-ball momentum in `[0, 1)`; with Adam the decay of the first moment.
+    /// Heavy-ball momentum in `[0, 1)`. With Adam, this is the decay rate of the first moment (beta1).
     pub momentum: f32,
     /// The server's optimiser; `sgd` by default.
     #[serde(alias = "optimizer", skip_serializing_if = "is_default")]
@@ -60,8 +63,8 @@ pub enum OptimiserKind {
     /// Heavy-ball SGD.
     #[default]
     Sgd,
-    /// Adam (Kingma and Ba 2015, Algorithm 1). At the server, on the mean of what agencies sent:
-    /// FedAdam (Reddi et al. 2021, "Adaptive federated optimization", Algorithm 2) with bias
+    /// Adam (Kingma and Ba 2015, Algorithm 1). As the server's optimiser, it is applied to the agencies' mean gradient
+    /// or model update, which is FedAdam (Reddi et al. 2021, "Adaptive federated optimization", Algorithm 2) with bias
     /// correction.
     Adam,
 }
@@ -77,25 +80,26 @@ pub struct LocalSpec {
     pub batch_size: u32,
     /// The local learning rate. The server's learning rate then multiplies the mean model update.
     pub learning_rate: f32,
-    /// Heavy-ball momentum in `[0, 1)`; not with Adam, whose decays are 0.9 and 0.999.
+    /// Heavy-ball momentum in `[0, 1)`. It cannot be used with the local optimiser Adam, which has the fixed decay
+    /// rates beta1 = 0.9 and beta2 = 0.999.
     #[serde(default)]
     pub momentum: f32,
     /// The local optimiser; `sgd` by default. Its state is reset in every round.
     #[serde(default, alias = "optimizer", skip_serializing_if = "is_default")]
     pub optimiser: OptimiserKind,
-    /// Training round r (from 0) trains at `learning_rate * decay^r`; in `(0, 1]`, 1 if left
-    /// out.
+    /// Decay factor of the local learning rate, in `(0, 1]`; 1 by default. Training round r, counted from 0, uses the
+    /// rate `learning_rate * decay^r`.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub decay: f32,
-    /// FedProx (Li et al. 2020, "Federated optimization in heterogeneous networks", Algorithm 2): mu of
-    /// the term `mu / 2 |w - w_shared|^2` that ties an agency's model to the shared one. 0, if left
-    /// out, is FedAvg.
+    /// FedProx (Li et al. 2020, "Federated optimization in heterogeneous networks", Algorithm 2): the coefficient mu of
+    /// the penalty `(mu / 2) * |w - w_shared|^2`, which keeps an agency's model close to the shared one. The default,
+    /// 0, gives plain federated averaging (FedAvg).
     #[serde(default, skip_serializing_if = "is_default")]
     pub proximal: f32,
     /// Whether to use SCAFFOLD (Karimireddy et al. 2020, "SCAFFOLD: Stochastic controlled averaging for federated
     /// learning", Algorithm 1, option II). Each agency corrects its steps with a control variate, an estimate of its
-    /// own mean gradient. All agencies take the same number of steps: that of `epochs` passes over the mean number of
-    /// records per agency. Requires mode `none`, and plain SGD at the agencies and the server.
+    /// own mean gradient. All agencies take the same number of steps: the number needed for `epochs` passes over the
+    /// mean number of records per agency. Requires mode `none`, and plain SGD at the agencies and the server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scaffold: bool,
 }

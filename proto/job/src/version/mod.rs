@@ -243,14 +243,14 @@ impl Version {
     }
 
     /// Whether evaluations count each person once if at least `MIN_PERSONS_TO_COUNT_ONCE` persons are held out. Up to
-    /// version 10, a person weighed more the more the predictions for their records differed.
+    /// version 10, a person's weight increased with the differences between the predictions for that person's records.
     #[must_use]
     pub fn counts_persons_once(self) -> bool {
         self >= Self::WITH_LOSS_ACCOUNTANT
     }
 
     /// Whether the thresholds tolerate at least one colluder, as a job's epsilon assumes. In version 1,
-    /// `corrupt_fraction = 0` gave thresholds for no colluder.
+    /// `corrupt_fraction = 0` gave thresholds that tolerated no colluder.
     #[must_use]
     pub fn expects_a_colluder(self) -> bool {
         self.0 >= 2
@@ -284,7 +284,7 @@ impl Version {
     }
 
     /// Whether a job without noise waits for all of its agencies and may repeat a round. In version 1 its sums were
-    /// unmasked without the dropouts, so no round could be repeated.
+    /// unmasked even if agencies had dropped out, so no round could be repeated.
     #[must_use]
     pub fn repeats_exact_rounds(self) -> bool {
         self.0 >= 2

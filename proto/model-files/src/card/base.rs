@@ -67,7 +67,8 @@ impl Base {
     }
 }
 
-/// Returns the job's prompt, or the text before the answer in a single-turn conversation.
+/// Returns the job's prompt template. For a job on conversations, returns the formatted text that precedes the answer
+/// to a single user message.
 fn prompt(text: &TextSpec) -> Option<String> {
     let Some(format) = &text.conversation else { return text.prompt.clone() };
     let parts = format.parts(&[(ChatRole::User, "{user}"), (ChatRole::Assistant, "")], "")?;

@@ -22,7 +22,7 @@ const MAX_NAMED_CLASSES: usize = 3;
 pub enum CardCalibration {
     /// No evaluation round measured the released model, or noise hid the result.
     NotMeasured,
-    /// From the evaluation round that measured the released model.
+    /// The calibration computed from the evaluation round that measured the released model.
     Measured(Calibration),
 }
 
@@ -192,7 +192,7 @@ fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
 }
 
 /// Formats a probability as a percentage with at least two significant digits, and any other value with at least four.
-/// Very small values get fewer, because decimal places are limited to 4 and 9 respectively.
+/// Very small values get fewer, because decimal places are limited to 4 for percentages and 9 for other values.
 fn format_value(kind: PredictionKind, value: f64) -> String {
     let decimals = |value: f64, digits: i32| {
         if value.is_normal() {

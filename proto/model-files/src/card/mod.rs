@@ -101,7 +101,8 @@ pub struct Model {
     /// Whether the model predicts tokens. If so, losses are in bits per token and counts refer to text windows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tokens: bool,
-    /// The numeric target of a custom network, if any. Losses are then mean squared errors, and there is no accuracy.
+    /// The `model.target` of a custom network that predicts features instead of a label, if any. Losses are then mean
+    /// squared errors, and there is no accuracy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Target>,
     /// The pretrained model that the adapters belong to. Cards of jobs before manifest version 13 have none.
@@ -140,7 +141,8 @@ pub struct Privacy {
     pub promise: String,
     /// The privacy unit.
     pub unit: String,
-    /// Epsilon of the whole job against the aggregator with the tolerated colluders; absent in mode `none`.
+    /// Epsilon of the whole job against an aggregator that colludes with the maximum tolerated number of agencies;
+    /// absent in mode `none`.
     pub epsilon: Option<f64>,
     /// Delta of the whole job.
     pub delta: f64,

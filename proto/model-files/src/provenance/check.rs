@@ -252,7 +252,7 @@ impl ReleaseChecker<'_> {
         }
     }
 
-    /// Checks that a document of another version at least names the same model, job and datasets.
+    /// Checks that a document with a different `DOCUMENTS_VERSION` at least names the same model, job and datasets.
     fn check_subject(&mut self, file: &str, stated: &Value, lineage: &Lineage, model_sha256: &str) {
         let text = stated.to_string();
         let datasets = lineage.datasets_in_model().map(|(job, used)| used.id(job));

@@ -34,7 +34,7 @@ pub use verify::verify_release;
 pub const MODEL: &str = "model.safetensors";
 /// File name of the [`Lineage`].
 pub const LINEAGE: &str = "lineage.json";
-/// How the model was made: a signed in-toto statement.
+/// File name of the signed in-toto statement of how the model was built.
 pub const IN_TOTO: &str = "provenance.intoto.json";
 /// The provenance in W3C PROV.
 pub const PROV: &str = "prov.json";
@@ -52,7 +52,7 @@ pub const SIGNATURE: &str = "model.sig";
 /// are not compared word for word; they only have to name the same model, job and datasets.
 const DOCUMENTS_VERSION: &str = "2";
 
-/// The files that distinguish a signed release from a plain export, which also has the model and its card.
+/// The files that distinguish a signed release from a plain export. Both contain the model and its card.
 pub const FILES: [&str; 7] = [LINEAGE, IN_TOTO, PROV, BOM, KEY, SIGNED_KEY, SIGNATURE];
 
 /// A key that signs releases.

@@ -1,9 +1,9 @@
 //! The names of category values, by which XGBoost recodes the categorical columns of a data frame.
 //!
-//! XGBoost 3.2 cuts the UTF-8 bytes of a pandas column's categories at offsets that it has counted in characters, so it
-//! misreads every value from the first non-ASCII one on. The file therefore lists the misread spellings too, as aliases
-//! that take the same branch at every split. The aliases are computed for a pandas column whose categories are exactly
-//! the job's values, in the job's order.
+//! XGBoost 3.2 slices the UTF-8 bytes of a pandas column's categories at offsets that it has counted in characters, so
+//! it misreads every value from the first non-ASCII one on. The file therefore lists the misread spellings too, as
+//! aliases that take the same branch at every split. The aliases are computed for a pandas column whose categories are
+//! exactly the job's values, in the job's order.
 
 use std::collections::HashMap;
 

@@ -8,10 +8,11 @@ use tributary_job::spec::{DataSpec, FeatureSpec, Scale};
 /// Up to this magnitude a 32-bit float holds every whole number.
 const MAX_EXACT_INTEGER: f64 = 16_777_216.0;
 
-/// A column needs this many 32-bit floats between its bounds, eight for each of its evenly spaced bins.
+/// A column counts as imprecise if fewer than this many distinct 32-bit floats lie between its bounds. The number
+/// allows eight floats for each evenly spaced bin.
 const MIN_FLOATS_IN_RANGE: f64 = 1024.0;
 
-/// How numbers reach XGBoost, which keeps them in 32 bits.
+/// The form in which numeric values are passed to XGBoost, which stores them as 32-bit floats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Inputs {
     /// Raw table values. Two numbers that round to the same f32 always take the same branch.
@@ -136,7 +137,8 @@ fn thresholds(scale: Scale, offset: f64, inputs: Inputs) -> Vec<f32> {
     thresholds
 }
 
-/// XGBoost refuses data whose column names contain `[`, `]` or `<`, or repeat. Names that it accepts are kept.
+/// Renames the columns whose names XGBoost rejects: duplicates, and names that contain `[`, `]` or `<`. Other names are
+/// unchanged.
 fn make_names_acceptable(columns: &mut [Column]) {
     let mut taken: HashSet<String> = columns.iter().map(|column| column.name.clone()).collect();
     let mut seen = HashSet::new();

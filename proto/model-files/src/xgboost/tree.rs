@@ -15,7 +15,7 @@ use super::column::Column;
 /// XGBoost's sentinel for the root's parent.
 const NO_PARENT: usize = i32::MAX as usize;
 
-/// TreeSHAP divides by covers, so none may round to zero.
+/// Minimum cover of a node. TreeSHAP divides by covers, so a cover must not round to zero.
 const MIN_COVER: f32 = 1e-30;
 
 /// Splits on columns with more categories than this are moved towards the root, because XGBoost keeps a copy of the
@@ -41,7 +41,7 @@ pub(super) struct Tree {
 struct Node {
     parent: usize,
     cover: f64,
-    /// The left child; the right one follows it. `None` in a leaf.
+    /// The index of the left child; the right child has the next index. `None` in a leaf.
     left: Option<usize>,
     /// In a leaf, its number in the oblivious tree.
     leaf: usize,

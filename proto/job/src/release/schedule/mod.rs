@@ -21,7 +21,8 @@ pub struct Schedule {
     pub statistics: bool,
     /// Training rounds.
     pub training: u32,
-    /// Training rounds between two evaluations; `None`: a single evaluation at the end, or none if `evaluations` is 0.
+    /// Training rounds between two evaluations. With `None`, there is a single evaluation at the end, or no evaluation
+    /// if `evaluations` is 0.
     pub every: Option<u32>,
     /// Evaluation rounds.
     pub evaluations: u32,

@@ -1,7 +1,7 @@
 //! The `[data]` section: how rows map to a label, features and persons.
 //!
-//! Everything that shapes an input is public and stated here. Bounds, categories and classes computed from records
-//! reveal information themselves, so such a job declares that in `bounds_from`.
+//! Everything that shapes an input is public and stated here. Bounds, categories and classes that were computed from
+//! records reveal information about those records, so a job that uses them declares this in `bounds_from`.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -42,19 +42,21 @@ pub struct DataSpec {
     /// For text data: the column and its tokenizer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<TextSpec>,
-    /// The person identifier column. Rows with the same value belong to one person; rows with an empty cell are
-    /// ignored.
+    /// The person identifier column. Rows with the same value belong to one person; rows in which this column is empty
+    /// are ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person_column: Option<String>,
-    /// Maximum rows used per person, the first in file order; 16 by default.
+    /// Maximum number of rows used per person; 16 by default. If a person has more, the first rows in file order are
+    /// used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_records_per_person: Option<u32>,
     /// Up to 8 columns that define groups for `[fairness]` and `[repair]`. Unlisted and missing values form the group
-    /// "other", which is not compared.
+    /// "other", which the fairness gate does not compare with any group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<GroupSpec>,
-    /// Where bounds, category values and classes come from. `simulate new` writes "table"; data stewards, the privacy statement
-    /// and the model card then say that epsilon does not cover them.
+    /// Where bounds, category values and classes come from. `simulate new` sets this to "table". With that value, data
+    /// stewards are warned that the privacy guarantee does not cover the bounds, category values and classes, and the
+    /// privacy statement and the model card carry the same warning.
     #[serde(default, skip_serializing_if = "is_default")]
     pub bounds_from: BoundsFrom,
 }
@@ -63,10 +65,10 @@ pub struct DataSpec {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum BoundsFrom {
-    /// They are known without the records.
+    /// The bounds, category values and classes are public knowledge and were not derived from records.
     #[default]
     Public,
-    /// They were read from records, without noise.
+    /// The bounds, category values and classes were read from records, without noise.
     Table,
 }
 

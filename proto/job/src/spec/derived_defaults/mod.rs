@@ -56,7 +56,8 @@ impl DefaultSettings {
 pub struct OmittedSettings {
     rounds: bool,
     learning_rate: bool,
-    /// Optimiser, momentum and final learning rate, if the file sets no optimiser setting at all.
+    /// Whether the optimiser, momentum and final learning rate are open. They are open only if the file omits all
+    /// three, as well as `learning_rate`, `server` and `local`.
     optimiser: bool,
     clip_norm: bool,
     sampling_rate: bool,
@@ -297,8 +298,8 @@ impl JobSpec {
         (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))
     }
 
-    /// Fills in the open settings for a total of `records` records over all agencies, but keeps the settings marked as
-    /// open.
+    /// Fills in the open settings for a total of `records` records over all agencies, but does not clear their flags in
+    /// `open`.
     pub(super) fn fill_open(&mut self, records: u64) {
         trees::fill_model(self, records);
         if self.open.any() {

@@ -15,14 +15,15 @@ use crate::spec::{LabelValues, OptimiserKind, PrivacyMode, PrivacySpec};
 /// Noise that each weight may accumulate, as a standard deviation. Measured on tables of 5,000 to 50,000 records.
 const MAX_WEIGHT_NOISE: f64 = 0.15;
 
-/// Mean learning rate for which rounds are planned.
+/// Mean learning rate that is assumed when the number of rounds is chosen.
 const PLANNED_RATE: f64 = 4.0;
 
 /// Maximum initial learning rate without momentum, for clipped and for unclipped gradients.
 const MAX_RATE: (f64, f64) = (16.0, 4.0);
 
-/// Maximum effective learning rate, `learning_rate / (1 - momentum)`, for unclipped gradients with momentum: for binary
-/// or numeric labels, and for multiclass labels, where a record's gradient is spread over the weights of all classes.
+/// Maximum effective learning rate, `learning_rate / (1 - momentum)`, for unclipped gradients with momentum. The first
+/// value is for binary or numeric labels. The second is for multiclass labels, where a record's gradient is spread over
+/// the weights of all classes.
 const MAX_RATE_WITH_MOMENTUM: (f64, f64) = (10.0, 15.0);
 
 /// Momentum for training without noise, where it speeds convergence and damps oscillation (accuracy rose by 0.03 on a

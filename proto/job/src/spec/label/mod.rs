@@ -42,7 +42,8 @@ pub enum LabelValues {
     Binary {
         /// Cell text of a positive example.
         positive: String,
-        /// Cell text of a negative example; `None`: every other text, but not an empty or missing cell.
+        /// Cell text of a negative example. With `None`, every cell other than `positive` is negative, unless it is
+        /// empty or missing.
         negative: Option<String>,
     },
     /// One value per class, in the order of the logits, trained with softmax cross-entropy.

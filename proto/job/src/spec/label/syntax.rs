@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::{LabelSpec, LabelValues};
 use crate::serde_defaults::is_default;
 
-/// The label. A binary label has `positive` and optionally `negative`; a multiclass label `classes`; a number `min` and
-/// `max`; a count `counts = true` and `max`.
+/// The label. For a binary label, set `positive` and optionally `negative`. For a multiclass label, set `classes`. For
+/// a numeric label, set `min` and `max`. For a count label, set `counts = true` and `max`.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct LabelFields {
@@ -24,27 +24,27 @@ pub(super) struct LabelFields {
     /// For a multiclass label: one value per class, in the order of the logits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     classes: Option<Vec<String>>,
-    /// For a numeric label (regression): the public lower bound, given with `max`. Values outside the bounds are
-    /// clamped.
+    /// For a numeric label (regression): the public lower bound. Set it together with `max`. Values outside the bounds
+    /// are clamped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     min: Option<f64>,
-    /// Public upper bound of a number or a count.
+    /// Public upper bound of a numeric or count label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     max: Option<f64>,
     /// Whether the label is a count: whole numbers from 0 to `max` (Poisson regression).
     #[serde(default, skip_serializing_if = "is_default")]
     counts: bool,
-    /// For a count: the exposure column, with the positive time or amount over which events were counted. Its logarithm
-    /// is an offset, so the model learns a rate.
+    /// For a count: the exposure column, which holds the time or amount (greater than 0) over which events were
+    /// counted. The exposure's logarithm is the offset of the Poisson regression, so the model learns a rate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     exposure: Option<String>,
     /// Training weights by class value, such as `{ yes = 5, no = 1 }`. Unlisted classes have weight 1. Only the ratios
     /// matter: the largest weight is scaled to 1.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     class_weights: BTreeMap<String, f64>,
-    /// For a time to event, with `positive` and `negative`: the column with each record's non-negative follow-up time.
-    /// The label then marks an event at that time or censoring. Only the families `trees`, `cox` and `graph` support
-    /// it.
+    /// For a time-to-event label: the column with each record's non-negative follow-up time. Set it together with
+    /// `positive`, the label value for an event at that time, and `negative`, the value for a censored record. Only the
+    /// families `trees`, `cox` and `graph` support time-to-event labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     duration: Option<String>,
 }

@@ -24,8 +24,8 @@ const PREFIX: &str = "query-";
 /// Number of hexadecimal hash digits in a query job's name.
 const NAME_HASH_DIGITS: usize = 12;
 
-/// Lower bound on a query's default `min_survivors`. For a query with fewer agencies, the bound is their number. The
-/// example node policy requires this value.
+/// Lower bound on a query's default `min_survivors`. If a query has fewer agencies than this, the bound is the number
+/// of its agencies. The example node policy requires this value.
 pub const DEFAULT_QUERY_SURVIVORS: u16 = 5;
 
 impl JobSpec {

@@ -130,9 +130,9 @@ fn build_attribution_table(attribution: &Attribution) -> Table {
     };
     let change = if *is_ranked_only { "rank" } else { "change of the gap" };
     let positives = groups.iter().map(|group| format!("positive among {group}"));
-    // Each row describes the agency under "without": how the gap would change without its data, and the share of
-    // positive labels among its own records in each group. The headings appear in model cards, so their wording is
-    // fixed.
+    // Each row describes the agency that is named in the column "without": how the gap would change without its data,
+    // and the share of positive labels among its own records in each group. The headings appear in model cards, so
+    // their wording is fixed.
     let headings = ["without", change].map(str::to_owned).into_iter().chain(positives);
     Table::new_numeric("Attribution of the gap to agencies", headings)
         .rows(agencies.iter().map(row))
