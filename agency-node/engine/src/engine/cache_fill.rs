@@ -25,7 +25,7 @@ pub(super) struct CacheFill {
     rows: usize,
     /// Whether the cache has rejected further rows for lack of space.
     is_full: bool,
-    /// Number of cache entries after the last call, used to detect a restart of the trainer.
+    /// Number of cache entries after the last call of `advance`, used to detect a restart of the trainer.
     entries: u64,
 }
 
@@ -54,7 +54,7 @@ impl CacheFill {
             let next = end.min(self.rows + ROWS_PER_CALL);
             let rows: Vec<u32> = (self.rows as u32..next as u32).collect();
             // A forward pass would be cheaper than computing gradients, but it may truncate texts differently and so
-            // cache other values.
+            // cache values that differ from those that training needs.
             clipped_gradients(operation, None, data, trainer, state, &rows)?;
             let rejected = status.rejected;
             status = trainer.cache_status()?.unwrap_or_default();

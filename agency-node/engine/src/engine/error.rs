@@ -20,7 +20,8 @@ pub(super) enum TransferError {
     /// The certificate does not verify.
     #[error(transparent)]
     Certificate(#[from] Fault),
-    /// The received state has this many completed rounds, which is no more than the node's current state has.
+    /// The received state is no newer than the node's current state. The value is the received state's number of
+    /// completed rounds.
     #[error("the state of round {0} is no newer than this node's own")]
     NotNewer(u32),
     /// The announced number of chunks is inconsistent with the size of the job's state.

@@ -9,9 +9,9 @@ use tributary_wire::{PROTOCOL_VERSION, Text};
 use super::{ActiveJob, Engine};
 
 impl Engine {
-    /// Returns whether the node can reconnect without losing or missing an attempt. It can while a masked vector awaits
-    /// upload, because the aggregator waits for that vector. Between rounds it can only if no job message has arrived
-    /// recently (`is_idle`), because each attempt opens as soon as the previous one ends.
+    /// Returns whether the node can reconnect without losing or missing an attempt. Reconnecting is safe while a masked
+    /// vector awaits upload, because the aggregator waits for that vector. Between rounds, reconnecting is safe only if
+    /// no job message has arrived recently (`is_idle`), because each attempt opens as soon as the previous one ends.
     pub fn may_reconnect(&self, is_idle: bool) -> bool {
         let mut busy_jobs = self.jobs.iter().filter(|job| job.is_under_way());
         match (busy_jobs.next(), busy_jobs.next()) {

@@ -179,12 +179,12 @@ fn read_consistently<T>(
     let mut version_before = version()?;
     for _ in 0..MAX_READ_ATTEMPTS {
         // A read can fail because of the file as a whole, its header or the job's specification, but not because of a
-        // record's values. The aggregator therefore cannot probe a record by offering a job. The details of a mismatch
-        // still stay at the agency.
+        // record's values. The aggregator therefore cannot probe a record by offering a job. Even so, the details of a
+        // schema mismatch stay at the agency.
         let read_result = match read() {
             Err(unreadable @ DatasetProblem::Unreadable(_)) => return Err(unreadable),
-            // Hold back a schema mismatch until the version is confirmed to be unchanged, because a half-written file
-            // may lack columns that the complete file has.
+            // Do not report a schema mismatch until the version is confirmed to be unchanged, because a half-written
+            // file may lack columns that the complete file has.
             read_result => read_result,
         };
         let version_after = version()?;

@@ -1,4 +1,5 @@
-//! The node's state machine, which handles each frame from the aggregator: check, train, charge, send.
+//! The node's state machine, which handles each frame from the aggregator. It checks jobs, trains, charges the privacy
+//! budget and sends the results.
 //!
 //! The engine uses no socket, file, database or clock. It receives frames and the time, and returns state to persist
 //! and frames to send, in the order in which the driver must process them. The driver is the daemon or the simulator.
@@ -71,8 +72,8 @@ pub struct EngineSetup {
     pub trainers: TrainerFactory,
     /// Threads that mask and hash a vector.
     pub threads: NonZeroUsize,
-    /// Whether training rounds are padded in time so that their duration hides the sample size. Simulations do not need
-    /// this.
+    /// Whether training rounds are padded with extra gradient computations so that their duration hides the sample
+    /// size. Simulations do not need this.
     pub constant_time: bool,
     /// Whether this agency is simulated. Real agencies refuse jobs that are marked as simulations, because the evidence
     /// of such jobs needs no agency's signature.
@@ -100,13 +101,13 @@ pub struct DatasetSource {
     pub version: DatasetVersion,
 }
 
-/// Computes a query's sums as integer multiples of the quantisation step (`Grid`). The string slice lists the hidden
-/// columns, which are treated as missing.
+/// Computes a query's sums as integer multiples of the quantisation step (`Grid`). The `&[String]` argument lists the
+/// hidden columns, which are treated as if the table lacked them.
 pub type QuerySumComputer = Box<
     dyn Fn(&QuerySpec, &[String], Grid, &mut SecretRng) -> Result<Vec<i64>, DatasetProblem> + Send,
 >;
 
-/// Reads the rows of an analysis. The string slice lists the hidden columns, which must not be read.
+/// Reads the rows of an analysis. The `&[String]` argument lists the hidden columns, which must not be read.
 pub type AnalysisReader = Box<
     dyn Fn(
             &QuerySpec,
@@ -197,7 +198,7 @@ pub enum Output {
         /// The messages.
         upload: Upload,
     },
-    /// Append to the audit log, durably, before anything that follows.
+    /// Append the event durably to the audit log before processing any later output.
     Audit(Event),
     /// A line for the local log. It may contain information that must not leave the agency.
     Note(String),
@@ -292,7 +293,8 @@ pub enum StateChange {
         job: String,
         /// Description of how the job ended.
         outcome: String,
-        /// Whether the client state is this agency's part of the model, and is kept for the operator.
+        /// Whether the client state holds this agency's personalised tensors, which are kept for the operator after the
+        /// job ends.
         keeps_tensors: bool,
     },
     /// A job that waits for an approval.
@@ -453,7 +455,7 @@ impl Engine {
     ///
     /// # Errors
     /// Fails if the stored state is inconsistent or the dataset is unreadable. The engine remains usable, but refuses
-    /// jobs until the operator has repaired or abandoned this one.
+    /// training jobs until the operator has repaired or abandoned the stored job.
     pub fn resume(&mut self, stored: &StoredJob) -> Result<(), ResumeError> {
         match ActiveJob::restore(&self.setup, stored) {
             Ok(mut job) => {

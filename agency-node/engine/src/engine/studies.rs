@@ -178,7 +178,7 @@ impl Engine {
     }
 
     /// Deletes the studies that ended without a decision by this agency, except the newest `MAX_ENDED_STUDIES`, because
-    /// a researcher can open and close any number. Returns the hashes of the deleted studies.
+    /// a researcher can open and close any number of studies. Returns the hashes of the deleted studies.
     fn forget_ended_studies(&mut self) -> Vec<String> {
         let Consent { decisions, studies, .. } = &self.consent;
         let ended = |(hash, decision): (&String, &Decision)| match decision {
@@ -302,7 +302,7 @@ impl Engine {
     }
 
     /// Returns whether there is room for another undecided study. One requester may use at most half of the limit, so
-    /// that others can still submit.
+    /// that other researchers can still submit studies.
     fn can_store_study(&self, now: &Now, new_study: &Study) -> bool {
         let max_open = if self.setup.policy.approval.required {
             MAX_WAITING
@@ -330,8 +330,8 @@ impl Engine {
         if !study.agencies.is_empty() && !study.agencies.contains(&self.setup.agency) {
             return Err(StudyOfferError::OtherAgencies);
         }
-        // A time limit in a dataset's terms of use counts from the request date, so reject a future date. One day
-        // allows for clock skew.
+        // A time limit in a dataset's terms of use counts from the request date, so reject a future date. A date one
+        // day ahead is accepted, to allow for clock skew.
         let tomorrow = now.time().and_then(|now| now.checked_add(Duration::DAY));
         if tomorrow.is_none_or(|tomorrow| study.asked.on > tomorrow.date().to_string()) {
             return Err(StudyOfferError::FromFuture(study.asked.on));

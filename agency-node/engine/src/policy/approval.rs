@@ -22,14 +22,14 @@ pub struct Approval {
     /// Data stewards by name, with the datasets that each may approve jobs for.
     #[serde(default)]
     pub stewards: BTreeMap<String, Vec<String>>,
-    /// Number of different people who must approve a job or study; 1 if left out.
+    /// Number of different data stewards who must approve a job or study; 1 if left out.
     #[serde(default = "one")]
     pub people: u32,
     /// Maximum validity of an approval, in days; 90 if left out.
     #[serde(default = "default_days")]
     pub max_days: u32,
-    /// Whether every job, query and study has to belong to a project that a data steward here has joined; false if left
-    /// out.
+    /// Whether every job, query and study has to belong to a project that this agency has joined through a data
+    /// steward's approval; false if left out.
     #[serde(default)]
     pub project_required: bool,
     /// Bounds within which jobs are approved automatically; no automatic approval if left out.
@@ -46,18 +46,18 @@ pub struct Approval {
 pub struct Automatic {
     /// Datasets whose jobs may be approved automatically.
     pub datasets: Vec<String>,
-    /// Privacy modes that may be approved automatically.
+    /// Privacy modes that an automatically approved job may use.
     pub modes: Vec<PrivacyMode>,
     /// Maximum epsilon of an automatically approved job.
     pub max_epsilon: f64,
     /// Maximum number of rounds of an automatically approved job.
     pub max_rounds: u32,
-    /// Kinds of release that are approved automatically, among those that the policy permits; `statistics`, `training`
-    /// and `evaluation` if left out.
+    /// Kinds of release that an automatically approved job may make; `statistics`, `training` and `evaluation` if left
+    /// out. The policy's top-level `operations` must permit them too.
     #[serde(default)]
     pub operations: Option<Vec<Operation>>,
-    /// Maximum total epsilon that jobs may spend from a dataset's budget in any 365 days before a steward's approval is
-    /// needed again; the policy's yearly limit if left out.
+    /// A job is not approved automatically if it would bring the total epsilon of all jobs on the dataset's budget in
+    /// the last 365 days above this value. If left out, only the policy's top-level `max_epsilon_per_year` applies.
     #[serde(default)]
     pub max_epsilon_per_year: Option<f64>,
 }
@@ -163,7 +163,8 @@ impl Approval {
 
 impl Automatic {
     /// Returns whether a job with these releases and rounds is approved automatically. `epsilon` is its planned
-    /// epsilon, or `None` in privacy mode `none`. Such a job is covered only if `modes` lists `none`.
+    /// epsilon, or `None` in privacy mode `none`. A job in that mode is approved automatically only if `modes` lists
+    /// `none`.
     pub fn covers(
         &self,
         spec: &JobSpec,

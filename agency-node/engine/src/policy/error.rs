@@ -24,7 +24,7 @@ pub enum PolicyError {
         "modes: \"central\" trusts the aggregator with every contribution and exists in simulations only"
     )]
     CentralMode,
-    /// `min_manifest_version` is newer than this software.
+    /// `min_manifest_version` exceeds the newest manifest version that this software supports.
     #[error("min_manifest_version: this software supports versions up to {MANIFEST_VERSION}")]
     UnknownManifestVersion,
     /// `min_manifest_version` would exclude most jobs.

@@ -37,20 +37,21 @@ pub struct Policy {
     pub datasets: Vec<String>,
     /// Privacy modes that may run.
     pub modes: Vec<PrivacyMode>,
-    /// Model families that may run: `trees`, `mlp`, `cnn`, `cox`, `decoder`, `encoder` (adapters on a frozen base),
-    /// `encoder-pairs` (the same for pairs of texts), `encoder-whole` (an encoder that is trained in full),
-    /// `pretrained` (adapters on a pretrained language model), `graph` (custom networks that jobs supply),
+    /// Model families that may run: `trees`, `mlp`, `cnn`, `cox`, `decoder`, `encoder` (adapters on a frozen base
+    /// model), `encoder-pairs` (like `encoder`, for pairs of texts), `encoder-whole` (an encoder that is trained in
+    /// full), `pretrained` (adapters on a pretrained language model), `graph` (custom networks that jobs supply),
     /// `transformers` (the transformers trainer, for the model types in `transformers_model_types`).
     pub model_families: Vec<String>,
-    /// The model types that the transformers trainer may load, as `model_type` in a base model's `config.json` names
-    /// them, such as `llama`, `gemma3_text` or `t5`. It is needed if `model_families` has `transformers`.
+    /// The model types that the transformers trainer may load, such as `llama`, `gemma3_text` or `t5`. Each is a value
+    /// of `model_type` in a base model's `config.json`. This setting is required if `model_families` lists
+    /// `transformers`.
     #[serde(default)]
     pub transformers_model_types: Vec<String>,
     /// This node's trainers, device and precision, on which estimates of memory depend. The node takes them from `node.toml`.
     #[serde(skip)]
     pub machine: Machine,
-    /// Hashes of the networks that may run in the family `graph`; any network if left out. A network must always be
-    /// listed to run in mode `none` or to be approved by `approval.auto`.
+    /// Hashes of the networks that may run in the family `graph`; any network if left out. However, a network that is
+    /// not listed here can never run in privacy mode `none` or be approved by `approval.auto`.
     #[serde(default)]
     pub graphs: Option<Vec<String>>,
     /// Permitted kinds of release (aggregated results that leave this node): `statistics`, `training`, `evaluation`,
@@ -63,16 +64,16 @@ pub struct Policy {
     pub max_epsilon_per_year: f64,
     /// Maximum delta of one job.
     pub max_delta: f64,
-    /// Oldest manifest version that a job may have; 1 if left out. A dishonest aggregator could choose an older version
-    /// than all agencies support, and with it weaker guarantees.
+    /// Oldest manifest version that a job may have; 1 if left out. Older versions give weaker guarantees, and a
+    /// dishonest aggregator could choose one even if all agencies support a newer version.
     #[serde(default = "default_manifest_version")]
     pub min_manifest_version: u32,
     /// Minimum number of agencies in a sum that the aggregator can unmask.
     pub min_survivors: u16,
     /// Minimum number of colluding agencies that a job's noise must tolerate.
     pub min_colluders: u16,
-    /// Minimum fraction of the roster that a job must tolerate as colluding; 0.1 if left out. An absolute number is too
-    /// weak for a large roster.
+    /// Minimum number of colluding agencies that a job must tolerate, as a fraction of the agencies in its roster; 0.1
+    /// if left out. It applies in addition to `min_colluders`, which alone is too weak for a large roster.
     #[serde(default = "default_corrupt_fraction")]
     pub min_corrupt_fraction: f64,
     /// Maximum number of rounds in one job.
@@ -80,30 +81,31 @@ pub struct Policy {
     /// Maximum number of model parameters, which limits this node's memory use and computing time.
     #[serde(default = "default_max_parameters")]
     pub max_parameters: u64,
-    /// Maximum number of local training epochs between two rounds. With SCAFFOLD, an epoch is as many records as the
-    /// average agency has.
+    /// Maximum number of local training epochs between two rounds. With SCAFFOLD, one epoch processes as many records
+    /// as the job's agencies have on average.
     #[serde(default = "default_max_local_epochs")]
     pub max_local_epochs: u32,
     /// Maximum number of sums in one query.
     #[serde(default = "default_max_cells")]
     pub max_cells: u32,
-    /// Whether a statistical analysis may run without noise (`--epsilon none`), which also needs the mode `none`. A
-    /// researcher who compares exact results can learn the values of single records.
+    /// Whether a statistical analysis may run without noise (`--epsilon none`). For such an analysis, `modes` must also
+    /// list `none`. A researcher who compares exact results can learn the values of single records.
     #[serde(default)]
     pub exact_analyses: bool,
-    /// Whether a regression may have a term for each agency. Its result shows this agency's adjusted level of the outcome
-    /// beside the agency's name.
+    /// Whether a regression may have a term for each agency. The result of such a regression names this agency and
+    /// shows its level of the outcome variable, adjusted for the other terms.
     #[serde(default)]
     pub agency_effects: bool,
-    /// The person identifier column of each dataset. A job that protects persons must name exactly this column, because
-    /// a nearly unique one would make every record count as a separate person.
+    /// The person identifier column of each dataset. A job whose privacy unit is a person must use this column as its
+    /// person column, because a column with nearly unique values would make every record count as a separate person.
     #[serde(default)]
     pub person_columns: BTreeMap<String, String>,
-    /// Maximum number of concurrent training jobs, from 1 to 16. The node computes for one at a time, but each keeps
-    /// its records and model in memory.
+    /// Maximum number of concurrent training jobs, from 1 to 16. The node computes for one job at a time, but every job
+    /// keeps its records and model in memory.
     #[serde(default = "default_training_jobs")]
     pub max_training_jobs: u32,
-    /// Maximum estimated memory in MiB for all training jobs together, and separately for one query.
+    /// Maximum estimated memory in MiB for all training jobs together. A query does not count towards that total, and
+    /// may use the same amount in addition.
     #[serde(default = "default_memory_mib")]
     pub max_memory_mib: u64,
     /// Maximum estimated disk space in MiB for the states of all training jobs together.
@@ -119,18 +121,20 @@ pub struct Policy {
     /// How the other agencies' signing keys are verified; `pinned` if left out.
     #[serde(default)]
     pub roster: RosterTrust,
-    /// How the terms of use on a dataset card apply to a job without a study; `enforce` if left out. The codes `NRES`
-    /// (no restriction) and `GRU` (general research use) restrict nothing unless they have further conditions.
+    /// How the terms of use on a dataset card apply to a job without a study; `enforce` if left out. This setting has
+    /// no effect on a dataset whose card has the `permission` `NRES` (no restriction) or `GRU` (general research use)
+    /// and no `modifiers`.
     #[serde(default)]
     pub terms: TermsRule,
-    /// Whether the catalogue shows this policy's limits and the total of each dataset's budget, so that researchers write
-    /// jobs that fit; false if left out.
+    /// Whether the catalogue shows this policy's limits and the limit of each dataset's privacy budget, so that
+    /// researchers can keep their jobs within them; false if left out.
     #[serde(default)]
     pub publish_limits: bool,
-    /// Whether the catalogue also shows how much of each budget is left; false if left out. It needs `publish_limits`.
+    /// Whether the catalogue also shows how much of each budget is left; false if left out. Enabling it requires
+    /// `publish_limits = true`.
     #[serde(default)]
     pub publish_budget: bool,
-    /// The approvals that a job needs; one data steward's if left out.
+    /// The approvals that a job needs. If left out, each job needs the approval of one data steward.
     #[serde(default)]
     pub approval: Approval,
 }
@@ -142,7 +146,8 @@ pub enum RosterTrust {
     /// Every key in a roster must already be pinned for its agency.
     #[default]
     Pinned,
-    /// The first job that names an agency pins its key; another key later is refused.
+    /// An agency's key is pinned from the first job that names the agency. A later job that lists a different key for
+    /// that agency is refused.
     FirstUse,
     /// Trust the keys that the aggregator lists, unless they conflict with a pinned key.
     Aggregator,
@@ -155,7 +160,7 @@ pub enum TermsRule {
     /// A data steward must approve the job individually, even if `approval` would not require it.
     #[default]
     Enforce,
-    /// The terms are advisory, and only `approval` decides.
+    /// The terms are advisory, and only the `approval` section determines whether the job needs an approval.
     Advise,
 }
 
@@ -281,7 +286,8 @@ impl Policy {
         Ok(policy)
     }
 
-    /// Returns warnings for the operator about settings that block all jobs or rely on trust.
+    /// Returns warnings for the operator about settings that block all jobs, trust the aggregator's roster, or let jobs
+    /// run without approval.
     pub fn warnings(&self) -> Vec<&'static str> {
         let mut warnings = Vec::new();
         if self.roster == RosterTrust::Aggregator {

@@ -223,7 +223,8 @@ fn a_second_moment_takes_memory_and_disk() {
     let baseline = memory_and_disk("");
     for rule in ["optimiser = \"adam\"", "server = { rule = \"yogi\" }"] {
         let (memory, disk) = memory_and_disk(rule);
-        // The second moment adds 16 bytes of memory and 12 bytes of disk per parameter, about 61 and 45 MiB.
+        // The second moment adds 16 bytes of memory and 12 bytes of disk per parameter, in total about 61 MiB of memory
+        // and 45 MiB of disk.
         assert!((memory - baseline.0).abs_diff(61) <= 1, "{rule}: {memory} {}", baseline.0);
         assert!((disk - baseline.1).abs_diff(45) <= 1, "{rule}: {disk} {}", baseline.1);
     }
@@ -246,8 +247,8 @@ fn a_microbatch_of_a_transformer_takes_memory() {
     let small = memory(&[]);
     let wide = [("context = 32", "context = 256"), ("microbatch = 16", "microbatch = 256")];
     let large = memory(&wide);
-    // The microbatch grows from 512 to 65,536 token positions. Each position holds 576 values for the transformer
-    // block and 90 for the logits, counted twice, at four bytes each.
+    // The microbatch grows from 512 to 65,536 token positions. Each position holds 576 values for the transformer block
+    // and 90 for the logits. All 666 values are counted twice, at four bytes each.
     let expected = ((65_536 - 512) * 2 * 4 * (320 + 256 + 90)) >> 20;
     assert!((large - small).abs_diff(expected) <= 1, "{small} {large} {expected}");
 }

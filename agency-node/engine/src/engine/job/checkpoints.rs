@@ -3,7 +3,8 @@
 //! With a stored checkpoint, the agency can later check that a job log extends the history that the aggregator signed.
 //! A checkpoint contradicts an earlier one if it signs a shorter log, or a different entry at the same position: the
 //! log was rewritten or restored from a backup. This node then stops participating and reports why. It stops
-//! permanently if an entry was replaced, and otherwise until the log regains its length. Every conflict is stored.
+//! permanently if an entry was replaced, and otherwise until a checkpoint signs a log that is at least as long as
+//! before. Every conflict is stored.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +38,7 @@ pub(in crate::engine) struct CheckpointHistory {
     /// The reason why this node has stopped participating permanently: an entry of the job log was replaced, or the
     /// budget ledger lacks a charge for a certified round.
     permanent_conflict: Option<String>,
-    /// The reason why the log is distrusted until it regains its length.
+    /// The conflict caused by a checkpoint of a shortened log. It applies until the log is at least as long as before.
     length_conflict: Option<String>,
 }
 

@@ -41,7 +41,8 @@ impl ClientState {
         &self.value
     }
 
-    /// Records the value that applies if the vector about to be sent is in the round's certified sum.
+    /// Records `value` as the pending update, which becomes the client state if the vector about to be sent is in the
+    /// round's certified sum.
     pub(in crate::engine) fn propose(&mut self, round: u32, context: Digest, value: Vec<f32>) {
         self.pending = Some(PendingUpdate { round, context, value });
     }

@@ -123,7 +123,7 @@ impl ActiveJob {
             out.push(out_of_order_note());
             return Ok(());
         };
-        // From here a fault ends this agreement; the next `EpochStart` begins another.
+        // Any protocol fault below aborts this key agreement. The next `EpochStart` begins a new one.
         let stage = match (message, pending.stage) {
             (ServerMessage::EpochHellos(hellos), Stage::Hello(hello)) => {
                 let (peers, reveal) = hello.on_hellos(&hellos)?;

@@ -24,7 +24,7 @@ pub(in crate::engine) struct HoldoutPin {
 
 impl ActiveJob {
     /// Pins the loaded table before the first charge that depends on the split, and returns its fingerprint. Returns
-    /// `None` if this call pins nothing.
+    /// `None` if the table is already pinned, or no running attempt depends on the split.
     pub(in crate::engine) fn pin_table(&mut self) -> Option<String> {
         let kind = self.running.as_ref()?.kind();
         let depends_on_split = !self.cost.as_ref()?.releases.get(&kind)?.part.is_all();

@@ -343,7 +343,7 @@ pub(super) fn samplers(plan: &Plan) -> Result<Vec<DiscreteGaussian>, Refusal> {
     releases.flat_map(sampler_pair).collect::<Result<_, DpError>>().map_err(unsupported)
 }
 
-/// Builds the refusal for a plan whose public numbers the accountant or sampler does not support.
+/// Builds the refusal for a plan whose parameters the privacy accountant or noise sampler does not support.
 fn unsupported(error: DpError) -> Refusal {
     Refusal::new(RefusalCode::Unsupported, error.to_string())
 }

@@ -223,8 +223,8 @@ impl ActiveJob {
         Ok(attempt)
     }
 
-    /// Returns the state's hash, from the certificate if possible, because a state may be gigabytes in size. A
-    /// certificate is kept only with the state that was verified against it.
+    /// Returns the state's hash. It is taken from the round certificate if there is one, to avoid hashing a state that
+    /// may be gigabytes in size. This is safe because the current state was verified against that certificate.
     fn state_hash(&self) -> Digest {
         let certified_hash = self.certificate.as_ref().map(|certificate| certificate.state_hash);
         certified_hash.unwrap_or_else(|| self.state.hash(&self.job.hash()))
@@ -232,8 +232,8 @@ impl ActiveJob {
 
     /// Checks the rules for rounds without noise (privacy mode `none`), where an agency's vector is hidden only by the
     /// other vectors in the sum. Exact sums over different cohorts would differ by an agency's vector, so the cohort
-    /// must be the whole roster and each agency may send only one distinct vector per round. That vector may be resent,
-    /// and the budget ledger rejects a different one independently of this check.
+    /// must be the whole roster and each agency may send only one distinct vector per round. The same vector may be
+    /// resent. The budget ledger also rejects a different vector, independently of this check.
     fn check_exact_sum(
         &self,
         ledger: &BudgetLedger,

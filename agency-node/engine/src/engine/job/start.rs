@@ -28,10 +28,10 @@ impl InitialState {
     }
 }
 
-/// Returns the job from which an offered job continues, if its manifest names one.
+/// Returns the earlier job whose model an offered job starts from, if the offered job's manifest names one.
 ///
 /// # Errors
-/// Fails if that job is missing from the offer or does not match.
+/// Fails if the earlier job is missing from the offer or does not match `manifest`.
 pub(in crate::engine) fn verify_predecessor(
     manifest: &Manifest,
     offer: &JobOffer,

@@ -50,7 +50,8 @@ impl Engine {
     }
 
     /// Returns whether the engine's caller must reload the stewards' decisions before passing this frame to the engine.
-    /// The final messages of a charged attempt need no reload, because they start and charge nothing.
+    /// The final messages of a charged attempt need no reload, because they neither start a round nor charge the
+    /// budget.
     pub fn needs_decisions(&self, frame: &ToNode) -> bool {
         match frame {
             ToNode::Checkpoint(_) => false,
@@ -169,8 +170,8 @@ impl Engine {
         let check = ApprovalCheck { job: &job.job, epsilon: job.epsilon, cost, loaded_version };
         let is_query = job.job.spec().query.is_some();
         self.check_approval(now, &check).map_err(|deferral| match deferral.code {
-            // The dataset card has hidden a column since the job was accepted. A data steward may still approve this
-            // job.
+            // After the job was accepted, the dataset card was changed to hide a column that the job reads. A data
+            // steward may still approve this job.
             RefusalCode::SchemaMismatch if !is_query => {
                 let not_approved = Refusal::new(RefusalCode::NotApproved, "").into();
                 Deferral { local: deferral.local, needs_steward: true, ..not_approved }

@@ -66,9 +66,9 @@ fn missing_column_refusal_reveals_no_column_names() {
 /// unreadable rather than as a schema mismatch.
 #[test]
 fn empty_or_wrong_format_file_is_reported_as_unreadable() {
-    // A training job waits, since the file may soon be complete. A query continues without this agency.
-    // On the wire, this deferral uses the code `NotApproved` and this refusal `SchemaMismatch`. Only the text says that
-    // the file is unreadable.
+    // A training job waits, since the file may soon be complete. A query continues without this agency. On the wire,
+    // the training job's deferral has the code `NotApproved`, and the query's refusal has the code `SchemaMismatch`.
+    // Only the text says that the file is unreadable.
     let (deferred, refused) = (RefusalCode::NotApproved, RefusalCode::SchemaMismatch);
     for (job, file, expected) in
         [(JOB, "", deferred), (QUERY_JOB, "", refused), (QUERY_JOB, "PK\u{3}\u{4}", refused)]

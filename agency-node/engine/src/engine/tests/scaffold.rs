@@ -116,7 +116,7 @@ fn a_node_that_died_before_its_certificate_catches_up_with_the_others() {
     assert!(is_zero(&client_state(&federation, 2)));
     send_certified_state(&mut federation, 2, &attempt.next, &result_certificate);
     assert_variates_consistent(&federation, &attempt.next);
-    // The same state again changes nothing, before and after another restart.
+    // Receiving the same state again changes nothing, either before or after another restart.
     let after = client_state(&federation, 2);
     send_certified_state(&mut federation, 2, &attempt.next, &result_certificate);
     federation.restart(2);

@@ -154,7 +154,7 @@ fn no_vector_is_sent_after_early_stopping() {
 }
 
 /// The attack: the aggregator reports a job as completed while its metric still improves, so that an intermediate model
-/// of its choice counts as the result.
+/// of the aggregator's choice counts as the result.
 #[test]
 fn false_completion_claim_by_the_aggregator_is_detected() {
     let mut federation = early_stopping_federation(&job_without_noise());

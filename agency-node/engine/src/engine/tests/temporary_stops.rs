@@ -37,7 +37,7 @@ fn job_pauses_without_a_policy_and_resumes_with_one() {
 #[test]
 fn an_offer_without_a_policy_waits_for_one_and_is_not_refused() {
     let mut federation = Federation::new(JOB);
-    // The previous policy would refuse the job permanently.
+    // The policy from before the suspension would refuse the job permanently, so it must not be applied.
     let strict = crate::policy::Policy { datasets: Vec::new(), ..policy() };
     federation.engines[0].set_policy(strict);
     federation.engines[0].suspend("no policy at x");

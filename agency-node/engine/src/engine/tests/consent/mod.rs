@@ -740,7 +740,7 @@ fn no_steward_is_asked_without_a_policy_and_a_refusal_closes_the_request() {
 #[test]
 fn audit_events_for_offers_are_rate_limited() {
     let mut fixture = ConsentFixture::new();
-    // More offers than the hourly limit allows, even at one audit event each.
+    // These offers would exceed the hourly limit on audit events even if each caused only one event.
     for i in 0..110 {
         fixture.federation.change(|manifest| manifest.nonce = format!("{i:04x}"));
         assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);

@@ -31,7 +31,7 @@ fn limit_for(job: &Job, count: usize) -> BudgetLimit {
     limits.into_iter().find(fits_all_jobs).unwrap()
 }
 
-/// Gives an agency a new budget ledger with this limit, and this policy.
+/// Gives an agency a new budget ledger whose budget is `limit`, and replaces its policy with `policy`.
 fn reset_agency(federation: &mut Federation, agency: usize, limit: BudgetLimit, policy: Policy) {
     let mut ledger = BudgetLedger::replay(&[]).unwrap();
     let entry = ledger.register("d", limit, &now().0, &identity(agency as u8 + 1)).unwrap();
