@@ -331,7 +331,7 @@ fn analysis_reader(
     })
 }
 
-/// Logs the rows and cells that a query or analysis could not use as they are.
+/// Logs the numbers of rows and cells that a query or analysis could not use as they are.
 fn log_unusable(records: &Records, query_sums: &QuerySums) {
     if query_sums.skipped_rows > 0 {
         // The count depends on the records, so it goes only to the local log.

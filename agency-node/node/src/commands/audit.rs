@@ -32,12 +32,13 @@ pub enum Audit {
         /// The agency's public signing key in hex, for an auditor who has no data directory.
         #[arg(long, value_name = "HEX", requires = "file")]
         key: Option<String>,
-        /// Also check that the log contains this previously printed head (its length and last hash at that time).
+        /// Also check that the log contains this head, which was printed earlier. A head is the log's number of entries
+        /// and the hash of its last entry at that time.
         #[arg(long, value_name = "LENGTH:HASH")]
         head: Option<String>,
     },
-    /// Continue an audit log whose latest entries are permanently lost, and record the gap in it. The daemon must be
-    /// stopped.
+    /// Record a gap in an audit log whose latest entries are permanently lost, so that events can be appended again.
+    /// The daemon must be stopped.
     Recover {
         #[command(flatten)]
         dir: DataDirArg,

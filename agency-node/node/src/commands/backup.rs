@@ -45,8 +45,8 @@ pub enum Backup {
         /// The file to create; only its owner can read it.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// Include the secret keys and the certificate. Anyone with such a file can act as this agency;
-        /// protect it like the keys themselves.
+        /// Include the secret keys and the certificate. Anyone with such a backup can act as this agency; protect it
+        /// like the keys themselves.
         #[arg(long)]
         with_keys: bool,
     },
@@ -69,11 +69,12 @@ pub enum Backup {
 /// How to account for charges made after the backup.
 #[derive(Debug, Default, clap::Args)]
 pub struct LaterCharges {
-    /// The newest export of the budget ledger (`agency-node budget export`), kept outside this machine: its entries
-    /// that the backup lacks are restored too.
+    /// The newest export of the budget ledger (`agency-node budget export`), which you keep outside this machine.
+    /// Ledger entries that are in the export but not in the backup are restored too.
     #[arg(long, value_name = "BOOK.jsonl", conflicts_with = "write_off")]
     book: Option<PathBuf>,
-    /// Treat every budget as spent. Use this if there is no export from after the last job.
+    /// Treat every privacy budget as fully spent. Use this if you have no export of the budget ledger that was made
+    /// after this node's last job.
     #[arg(long)]
     write_off: bool,
 }

@@ -13,9 +13,9 @@ use crate::stop;
 
 /// Open the desk, the data steward's web interface for requests, dataset cards, budgets and the audit log.
 ///
-/// Runs beside the daemon until Ctrl-C. Without --service only browsers of this machine reach the pages, and only a
-/// user with the link that is printed. From another machine: `ssh -L PORT:127.0.0.1:PORT`, with the same port on both
-/// sides.
+/// Runs beside the daemon until Ctrl-C. Without --service, the desk accepts connections only from this machine, and
+/// access requires the one-time link that this command prints. To connect from another machine, forward the port using
+/// `ssh -L PORT:127.0.0.1:PORT`, with the same port on both sides.
 #[derive(Debug, clap::Args)]
 pub struct Desk {
     #[command(flatten)]
@@ -27,11 +27,11 @@ pub struct Desk {
     /// The port [default: a free one].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1024..))]
     port: Option<u16>,
-    /// Print the link and open no browser.
+    /// Print the link without opening a browser.
     #[arg(long)]
     no_open: bool,
-    /// Serve the desk to the agency's stewards as configured in `[desk]` of node.toml, with sign-in and passkey
-    /// approvals.
+    /// Serve the desk to the agency's stewards as configured in `[desk]` of node.toml, with single sign-on and with
+    /// approvals that are signed by passkey.
     #[arg(long, conflicts_with_all = ["key", "port", "no_open"])]
     service: bool,
 }

@@ -32,8 +32,8 @@ use tributary_training::TrainerKind;
 use crate::data_dir::DataDir;
 use crate::state::lock::DirLock;
 
-/// The agency's side of a Tributary federation: trains beside the data, adds differential-privacy
-/// noise, and sends only masked sums. Connects outwards; needs no inbound port.
+/// The agency's side of a Tributary federation: trains beside the data, adds differential-privacy noise, and sends only
+/// masked sums. It makes only outbound connections and needs no inbound port.
 #[derive(Debug, Parser)]
 #[command(
     name = "agency-node",
@@ -103,15 +103,16 @@ enum Command {
     /// Create keys, and get a certificate with a one-time token. The keys never leave this machine.
     #[command(alias = "enroll")]
     Enrol(enrol::Enrol),
-    /// Renew the certificate now, using the old one if it is still valid, or else a one-time token. The signing key,
-    /// budget ledger and datasets are unchanged.
+    /// Renew the certificate now. The node authenticates with its current certificate if that is still valid, or else
+    /// with a one-time token. The signing key, budget ledger and datasets are unchanged.
     Renew(renew::Renew),
-    /// Print the fingerprints to compare with the central team.
+    /// Print the fingerprints of this node's and the aggregator's signing keys, to compare with those that the central
+    /// team sees.
     Fingerprint(DataDirArg),
     /// Register and list the datasets that jobs may ask for.
     #[command(subcommand)]
     Dataset(dataset::Dataset),
-    /// Inspect the jobs in progress, or end one at this node. Jobs that await approval are listed under `study`.
+    /// Inspect the jobs in progress, or end one at this node. Jobs that await approval are listed by `study list`.
     #[command(subcommand)]
     Job(job::Job),
     /// Show which dataset, file, mapping, dataset card and approval a job used at this node, and how many rounds were
@@ -160,8 +161,8 @@ enum Command {
     /// Show the daemon, identity, datasets, jobs in progress and pending requests. Fails if the daemon is not running,
     /// has no session with the aggregator or has no policy.
     Status(ListingArgs),
-    /// Report with the exit code alone whether the daemon runs and has a session with the aggregator and a policy:
-    /// for containers and monitoring.
+    /// Exit with code 0 only if the daemon is running, is connected to the aggregator and has a valid policy. Intended
+    /// for container health checks and monitoring.
     Health {
         #[command(flatten)]
         dir: DataDirArg,
@@ -175,9 +176,9 @@ enum Command {
     /// The policy that decides what may run here.
     #[command(subcommand)]
     Policy(policy::Policy),
-    /// Check configuration, policy, keys, budget ledger, port, files and file modes, and report what is wrong.
+    /// Check configuration, policy, keys, budget ledger, metrics port, files and file modes, and report what is wrong.
     CheckConfig(DataDirArg),
-    /// Print every setting of a file, its default and what it means, as Markdown.
+    /// Print every setting of a configuration file, its default and what it means, as Markdown.
     Reference {
         /// The configuration file to describe.
         #[arg(value_enum)]

@@ -37,10 +37,10 @@ pub enum Steward {
         key: Option<PathBuf>,
         #[command(flatten)]
         passphrase: Passphrase,
-        /// Do not encrypt the key file; only its owner can read it.
+        /// Do not encrypt the key file. File permissions still let only its owner read it.
         #[arg(long, conflicts_with_all = ["passphrase_file", "public"])]
         no_passphrase: bool,
-        /// Register a key that was made elsewhere (`steward key`): the public key in hex.
+        /// Register this public key, in hex as `steward key` prints it, instead of creating a key file.
         #[arg(long, value_name = "HEX", conflicts_with = "passphrase_file")]
         public: Option<String>,
         /// Register the passkey that the steward has created at the desk (the stewards' web interface). Get the
@@ -59,19 +59,21 @@ pub enum Steward {
         key: PathBuf,
         #[command(flatten)]
         passphrase: Passphrase,
-        /// Do not encrypt the key file; only its owner can read it.
+        /// Do not encrypt the key file. File permissions still let only its owner read it.
         #[arg(long, conflicts_with = "passphrase_file")]
         no_passphrase: bool,
     },
     /// List the registered stewards and what the policy lets each approve.
     List(ListingArgs),
-    /// Remove a steward. Every approval that they gave becomes void at once, and stays so if they are registered again.
+    /// Remove a steward. Every approval that they gave becomes void at once, and stays void if the steward is
+    /// registered again.
     Remove {
         #[command(flatten)]
         dir: DataDirArg,
         /// The steward.
         name: String,
-        /// Remove only the passkey and the approvals that it has signed. A key file stays registered.
+        /// Remove only the steward's passkey, and void the approvals that it has signed. If the steward also has a key
+        /// file, that key stays registered.
         #[arg(long)]
         passkey: bool,
     },

@@ -20,17 +20,18 @@ pub struct DeskConfig {
     /// The socket address on which the desk accepts connections from browsers or a reverse proxy. An address that other
     /// machines can reach needs `certificate` and `key`.
     pub listen: SocketAddr,
-    /// The address that stewards open, as in `https://desk.example.gov`: a host name, not an IP address. Passkeys are bound to
-    /// it, so after a change every steward needs a new one.
+    /// The URL that stewards open in a browser, such as `https://desk.example.gov`. It must have a host name, not an IP
+    /// address. Passkeys are bound to this URL, so after a change every steward needs a new passkey.
     pub address: String,
     /// The desk's TLS certificate chain in PEM format, leaf first. It is reloaded when the file changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<PathBuf>,
-    /// The certificate's private key, in PEM format.
+    /// File with the certificate's private key, in PEM format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
-    /// The stewards who may sign in: each steward's name as in the policy, with their verified email address or their
-    /// OpenID Connect subject. A subject that contains `@` needs the prefix `sub:`. A change takes effect immediately.
+    /// The stewards who may sign in. Each key is a steward's name as in the policy, and its value is that steward's
+    /// verified email address or OpenID Connect subject. A subject that contains `@` needs the prefix `sub:`. A change
+    /// takes effect immediately.
     pub stewards: BTreeMap<String, String>,
     /// The agency's OpenID Connect provider.
     pub sign_in: ProviderSettings,

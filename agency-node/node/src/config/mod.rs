@@ -35,21 +35,23 @@ pub struct Config {
     pub aggregator: String,
     /// This agency's name, as enrolled.
     pub agency: String,
-    /// The aggregator's signing key, pinned at enrolment, hex.
+    /// The aggregator's public signing key in hex, which was pinned at enrolment.
     pub aggregator_key: String,
-    /// The trainer to use: `auto` starts the trainer program that a model needs, `reference` starts none, and
-    /// `transformers` prefers the transformers trainer wherever the policy allows it.
+    /// The trainer to use: `auto` starts the trainer program that a model needs, `reference` uses only the built-in
+    /// trainers, and `transformers` is like `auto` but uses the transformers trainer for every pretrained language
+    /// model for which the policy allows that trainer.
     #[serde(default)]
     pub trainer: TrainerKind,
-    /// The trainer program, relative to this file; `tributary-trainer` beside `agency-node` if it is left out.
+    /// Path of the libtorch trainer program, relative to this file. The default is `tributary-trainer` in the directory
+    /// of the `agency-node` executable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trainer_program: Option<PathBuf>,
-    /// The transformers trainer, relative to this file; `tributary-transformers-trainer` beside `agency-node` if it is left
-    /// out.
+    /// Path of the transformers trainer program, relative to this file. The default is `tributary-transformers-trainer`
+    /// in the directory of the `agency-node` executable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transformers_program: Option<PathBuf>,
-    /// Processes of the transformers trainer that share a job's batches; one for each visible GPU, or one on the CPU, if it
-    /// is left out.
+    /// Number of transformers trainer processes among which a job's batches are divided. The default is one process per
+    /// visible GPU, or a single process when training on the CPU.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trainer_processes: Option<NonZeroUsize>,
     /// Whether the transformers trainer recomputes each block in the backward pass, which saves most of the memory for
@@ -57,17 +59,18 @@ pub struct Config {
     /// GiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gradient_checkpointing: Option<bool>,
-    /// Maximum seconds that a trainer program may stay silent before it is terminated and the attempt fails. The
-    /// transformers trainer reports progress after each record, the libtorch trainer after a few thousand rows.
+    /// Maximum seconds that a trainer program may go without replying or reporting progress before it is terminated and
+    /// the attempt fails. The transformers trainer reports progress after each record, and the libtorch trainer every
+    /// few thousand rows.
     #[serde(default = "default_trainer_seconds")]
     pub trainer_seconds: u64,
     /// Policy file, relative to this file.
     #[serde(default = "default_policy")]
     pub policy: PathBuf,
-    /// Log lines as JSON.
+    /// Whether log lines are written as JSON.
     #[serde(default)]
     pub log_json: bool,
-    /// Whether the daemon refuses to start unless its cryptography is a module in FIPS mode.
+    /// Whether the daemon refuses to start unless its cryptographic module runs in FIPS mode.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub require_fips: bool,
     /// Maximum delay between attempts to reach the aggregator, in seconds.
@@ -79,14 +82,14 @@ pub struct Config {
     /// Seconds between checks whether the certificate is due for renewal or the certificate authorities have changed.
     #[serde(default = "default_renewal_check_seconds")]
     pub renewal_check_seconds: u64,
-    /// Address of the listener for metrics and health; there is none if it is left out.
+    /// Socket address on which the daemon serves metrics and health checks. If left out, neither is served.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
     /// The proxy for connections to the aggregator, as `http://host:port`, or `none` to connect directly regardless of
     /// the environment. If left out, `HTTPS_PROXY` and `NO_PROXY` apply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
-    /// Seconds that a running attempt may take to finish when the daemon is asked to stop.
+    /// Seconds that a running attempt of a round may take to finish when the daemon is asked to stop.
     #[serde(default = "default_drain")]
     pub drain_seconds: u64,
     /// Number of threads for training, masking and hashing; the number of cores if left out.
@@ -98,23 +101,24 @@ pub struct Config {
     /// The numeric precision of a base model and of the matrix products in linear layers.
     #[serde(default)]
     pub precision: Precision,
-    /// Number of rows that a network processes at a time, overriding the job's `microbatch`. Larger values use more
-    /// memory and are faster on a GPU.
+    /// Number of rows that a neural network processes at a time, overriding the job's `microbatch`. Larger values use
+    /// more memory and are faster on a GPU.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub microbatch: Option<NonZeroUsize>,
     /// A program (full path) and its arguments, run when a job or study needs a data steward, for example to send mail
-    /// or open a ticket. No shell is involved. Its environment has `TRIBUTARY_JOB` (the hash), `TRIBUTARY_JOB_NAME`,
-    /// `TRIBUTARY_DATASET`, `TRIBUTARY_KIND` (`job`, `study` or `project`) and `TRIBUTARY_TITLE`. It runs once per job
-    /// and study, and again when an approval expires, when a second steward is needed, if the node stopped during the
-    /// call, or after a failure (up to five tries, with increasing delays). It runs as the node's user, within the
-    /// service unit's limits, for at most a minute. The title is free text: quote it in shell scripts.
+    /// or open a ticket. No shell is involved. The program's environment has `TRIBUTARY_JOB` (the hash of the job,
+    /// study or project), `TRIBUTARY_JOB_NAME`, `TRIBUTARY_DATASET`, `TRIBUTARY_KIND` (`job`, `study` or `project`) and
+    /// `TRIBUTARY_TITLE`. The program runs once for each such request. It runs again when an approval expires, when a
+    /// second steward's approval is needed, or if the node stopped while the program was running. If the program fails,
+    /// it is retried up to four times, with increasing delays. It runs as the node's user, within the limits of the
+    /// node's systemd unit, for at most a minute. `TRIBUTARY_TITLE` is free text: quote it in shell scripts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub on_request: Vec<String>,
     /// Targets that receive notifications about events, or a copy of the audit log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub follow: Vec<FollowConfig>,
-    /// A certificate from the agency's own certificate authority. Without it the aggregator issues one, and the node
-    /// renews it.
+    /// A certificate from the agency's own certificate authority. Without this section, the aggregator issues the
+    /// node's certificate, and the node renews that certificate automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<OwnTls>,
     /// Settings for running the desk (the data stewards' web interface) as a service, with the agency's single sign-on.
@@ -128,7 +132,8 @@ pub struct Config {
 pub struct OwnTls {
     /// The certificate chain in PEM format, leaf first.
     pub certificate: PathBuf,
-    /// The certificate's private key, PKCS#8 PEM, readable by this node's user alone.
+    /// File with the certificate's private key, in PKCS#8 PEM format. It must be readable only by the user that runs
+    /// the node.
     pub key: PathBuf,
 }
 
@@ -171,7 +176,7 @@ fn default_heartbeat() -> u64 {
 }
 
 impl Config {
-    /// Returns a table with these values of [`ENROLMENT_KEYS`]. All other settings have defaults.
+    /// Returns a TOML table that sets the [`ENROLMENT_KEYS`] to `values`. All other settings have defaults.
     pub(crate) fn enrolled(values: [&str; 3]) -> toml::Table {
         ENROLMENT_KEYS
             .into_iter()

@@ -123,8 +123,8 @@ impl FileStamp {
         Self { length: meta.len(), modified: meta.modified().ok(), inode_and_ctime }
     }
 
-    /// Returns whether any further change would get a different timestamp. The distance from `now` counts in both
-    /// directions, because a wrong clock may have dated the last change in the future.
+    /// Returns whether any further change would get a different timestamp. The absolute difference between `now` and
+    /// the last change is used, because a wrong clock may have dated the last change in the future.
     fn is_settled(&self, now: SystemTime) -> bool {
         let (_, _, seconds, nanoseconds) = self.inode_and_ctime;
         let since_epoch = Duration::new(seconds.unsigned_abs(), nanoseconds.unsigned_abs() as u32);

@@ -87,7 +87,7 @@ pub struct DeskServer {
 }
 
 impl DeskServer {
-    /// Binds a loopback port, or any free one for 0. Also returns the link that opens the desk.
+    /// Binds a loopback port, or any free one if `port` is 0. Also returns the link that opens the desk.
     ///
     /// # Errors
     /// Fails if the port is in use or the system's random number generator fails.

@@ -146,7 +146,7 @@ async fn hook_is_retried_until_it_succeeds_once() {
     let (job, manifest) = (offered.hash().to_string(), offered.text().to_owned());
     let requested = StateChange::Requested { job: job.clone(), manifest, at: "now".into() };
     storage.persist(&requested).await.unwrap();
-    // Without a program nothing happens.
+    // If no program is configured, the hook does nothing.
     Hook::new(&[], &storage).notify();
     let call_log = dir.path().join("called");
     let script = |exit_command: &str| {

@@ -20,13 +20,14 @@ use crate::commands::support::names::DatasetArgument;
 pub enum Budget {
     /// Show the spent, reserved and remaining budget of each dataset, and the head of the budget ledger.
     Show(ListingArgs),
-    /// Show whether a job would fit the remaining budget, and how many rounds would. Changes nothing.
+    /// Show whether a job would fit the remaining budget, and the maximum number of rounds that would fit. Changes
+    /// nothing.
     Plan(PlanArgs),
     /// Permanently lower the limit of a dataset's budget. A running daemon pauses briefly.
     ///
-    /// A lower limit is a stronger guarantee for all past and future releases. It also allows further jobs if jobs have
-    /// used up the part of delta that is reserved for failures of masking, the noise sampler and cryptography, because
-    /// the same jobs consume less of that part at a lower epsilon limit.
+    /// A lower limit is a stronger guarantee for all past and future releases. It can also make room for further jobs.
+    /// Part of delta is reserved for failures of masking, the noise sampler and cryptography, and no job fits once that
+    /// part is used up. At a lower epsilon limit, every job, including past ones, consumes less of that part.
     Tighten {
         #[command(flatten)]
         dir: DataDirArg,
@@ -38,16 +39,18 @@ pub enum Budget {
     },
     /// Add the spending from another budget ledger of this agency. A running daemon pauses briefly.
     ///
-    /// Use this if a copy of this directory ran concurrently, such as on a replaced machine that was left on, or if the
-    /// agency enrolled again after spending budget. It prevents a budget from being spent twice. If this node refuses
-    /// to connect because it has detected the other ledger, it connects again after this command.
+    /// Use this if a second node ran concurrently from a copy of this data directory, such as on a replaced machine
+    /// that was left on, or if the agency enrolled again after spending budget. It prevents a budget from being spent
+    /// twice. If this node refuses to connect because it has detected the other ledger, it connects again after this
+    /// command.
     Absorb {
         #[command(flatten)]
         dir: DataDirArg,
         /// The other ledger, as `budget export` prints it.
         #[arg(value_name = "BOOK.jsonl")]
         file: PathBuf,
-        /// The other ledger's signing key in hex, if it is from an earlier enrolment and differs from this node's.
+        /// The public key, in hex, that verifies the other ledger's signatures. Needed if that ledger is from an
+        /// earlier enrolment with a different signing key.
         #[arg(long)]
         key: Option<String>,
     },
@@ -60,21 +63,22 @@ pub enum Budget {
         /// Also check that this earlier export is a prefix of the ledger.
         #[arg(long, value_name = "BOOK.jsonl")]
         export: Option<PathBuf>,
-        /// Also check that the ledger contains this head, as printed by `budget show`.
+        /// Also check that the ledger contains this head (a number of entries and the hash of the last one), as printed
+        /// by `budget show`.
         #[arg(long, value_name = "LENGTH:HASH")]
         head: Option<String>,
     },
-    /// Verify an exported budget ledger using only the agency's signing key, and show its totals.
+    /// Verify an exported budget ledger using only the agency's public signing key, and show its totals.
     Audit {
         /// The export.
         #[arg(value_name = "BOOK.jsonl")]
         file: PathBuf,
-        /// The agency's signing key, hex.
+        /// The agency's public signing key, in hex.
         #[arg(long)]
         key: String,
     },
-    /// Repair a budget ledger that is behind its head file or the aggregator's record of it, after an older state was
-    /// restored. A running daemon pauses, and jobs in progress end at this node.
+    /// Repair a budget ledger after an older state was restored, when the ledger has fewer entries than its head file
+    /// (`book.head`) or the aggregator has recorded. A running daemon pauses, and jobs in progress end at this node.
     Recover {
         #[command(flatten)]
         dir: DataDirArg,
@@ -88,15 +92,16 @@ pub enum Budget {
 // The group needs its own name, because the command's arguments already form a group.
 #[group(id = "how", required = true, multiple = false)]
 pub struct Recover {
-    /// Restore the missing entries from the newest export.
+    /// Restore the missing entries from this file, which must be the newest output of `budget export`.
     #[arg(long, value_name = "BOOK.jsonl")]
     export: Option<PathBuf>,
     /// Treat every budget as spent, because the missing entries are permanently lost.
     #[arg(long)]
     write_off: bool,
-    /// Confirm that the ledger is up to date and has this head. Use this if the head file is lost (compare with a head
-    /// stored elsewhere), or if the node refuses to connect because of another ledger although no spending is missing
-    /// here.
+    /// Confirm that the ledger is up to date and has this head. Use this if the head file (`book.head`) is lost, after
+    /// comparing the ledger's head with one that you stored elsewhere. Also use it if the node refuses to connect
+    /// because the aggregator has seen another ledger of this agency, but this node's ledger already records all
+    /// spending.
     #[arg(long, value_name = "LENGTH:HASH")]
     accept_head: Option<String>,
 }

@@ -40,7 +40,8 @@ pub struct PlanArgs {
         "noise_multiplier", "sampling_rate", "rounds",
     ])]
     job: Option<PathBuf>,
-    /// Noise multiplier: standard deviation of the honest noise over the sensitivity.
+    /// Noise multiplier: the standard deviation of the total noise that the non-colluding agencies add, divided by the
+    /// sensitivity.
     #[arg(long, value_name = "Z", required_unless_present = "job")]
     noise_multiplier: Option<f64>,
     /// Poisson sampling rate.

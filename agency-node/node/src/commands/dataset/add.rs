@@ -35,32 +35,33 @@ pub struct AddArgs {
     /// The file. It is read in place and never copied.
     #[arg(long)]
     path: PathBuf,
-    /// The file format, if neither the extension (.csv, .jsonl, .parquet, .xlsx) nor the mapping gives it.
+    /// The file format, if neither the extension (.csv, .jsonl, .parquet, .xlsx) nor the mapping determines the format.
     #[arg(long, value_parser = Kind::NAMES)]
     format: Option<String>,
     #[command(flatten)]
     part: TableLocationArgs,
-    /// A TOML file that maps the table's columns to those that jobs use. It is validated and stored; `dataset map`
-    /// replaces it later.
+    /// A TOML file that maps the table's columns to those that jobs use. It is validated and stored; you can replace it
+    /// later with `dataset map`.
     #[arg(long, value_name = "MAPPING.toml")]
     pub(crate) mapping: Option<PathBuf>,
-    /// The public record count, a constant that scales averages. The default is the next round number above the table's
-    /// row count that leaves room for growth. The count is published outside any privacy budget: if even the table's
+    /// The public record count, a constant that scales averages. The default is the smallest of 100, 150, 200, 300,
+    /// 400, 600, 800, 1000, 1500 and so on that is at least 1.1 times the table's row count, which leaves room for
+    /// growth. The count is published without noise and is not charged to any privacy budget: if even the table's
     /// approximate size is sensitive, give a number that is already public.
     #[arg(long)]
     pub(crate) declared_records: Option<u64>,
     /// Maximum total epsilon that all jobs may ever spend on this dataset.
     #[arg(long, default_value_t = DEFAULT_EPSILON)]
     epsilon_limit: f64,
-    /// The delta of the epsilon limit, at least 1e-9.
+    /// The delta of the privacy budget's (epsilon, delta) guarantee. It must be at least 1e-9.
     #[arg(long, default_value_t = DEFAULT_DELTA)]
     delta: f64,
     /// The privacy unit that the budget protects: one record, all records of a person, or all of this agency's data.
     /// Jobs with a different unit are refused.
     #[arg(long, value_enum, default_value_t)]
     unit: ProtectedUnit,
-    /// Share the budget of this registered dataset. Use it for copies, parts and extracts, and whenever both may
-    /// contain the same people.
+    /// Charge the new dataset to the privacy budget of the registered dataset NAME. Use this for copies, parts and
+    /// extracts of that dataset, and whenever the two datasets may contain the same people.
     #[arg(
             long,
             value_name = "NAME",
@@ -325,8 +326,8 @@ pub(super) fn declared_count_warning(dataset: &str, declared: u64, rows: u64) ->
     ))
 }
 
-/// Validates a budget's epsilon and delta. If epsilon is too large, the error names the largest whole value, up to 40,
-/// that works.
+/// Validates a budget's epsilon and delta. If epsilon is too large, the error names the largest integer epsilon, up to
+/// 40, that is valid at this delta.
 pub(crate) fn budget_limit(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLimit> {
     if delta.is_nan() || delta < MIN_DELTA {
         bail!(

@@ -21,52 +21,54 @@ use crate::commands::support::names::DatasetArgument;
 /// Register and list the datasets that jobs may ask for.
 #[derive(Debug, Subcommand)]
 pub enum Dataset {
-    /// Register a table under a name and open its privacy budget. The budget's limit can later be lowered, but never
+    /// Register a table under a name and create its privacy budget. The budget's limit can later be lowered, but never
     /// raised.
     ///
-    /// The file must be a table: CSV with a header, JSON lines or fixed-width text (each optionally in gzip or zip),
-    /// Parquet or Excel. It needs at least one row and, after the mapping's row filter, at most 52,428,800. A larger
-    /// table can serve queries only, and needs a --declared-records above that limit. Each job defines how cells are
-    /// interpreted; see `dataset check`. In a folder of texts or images, unusable files are listed and all others are
-    /// used. If a format such as the decimal mark is ambiguous, the table is refused with the lines to add to its
-    /// mapping. The command works while the daemon runs, and does not interrupt the daemon's jobs.
+    /// A table may be CSV with a header, JSON lines or fixed-width text (each optionally in gzip or zip), Parquet or
+    /// Excel. It needs at least one row and, after the mapping's row filter, at most 52,428,800. A larger table can
+    /// serve queries only, and --declared-records must then exceed 52,428,800. Each job defines how cells are
+    /// interpreted; see `dataset check`. The path may also be a folder of texts or images; its unusable files are
+    /// listed, and all other files are used. If a format such as the decimal mark is ambiguous, the command fails and
+    /// prints the lines to add to the table's mapping. The command works while the daemon runs, and does not interrupt
+    /// the daemon's jobs.
     Add(add::AddArgs),
-    /// Convert a file of SAS, Stata or SPSS to Parquet or CSV, which `dataset add` registers.
+    /// Convert a SAS, Stata or SPSS file to Parquet or CSV, which you can then register with `dataset add`.
     ///
-    /// Value labels replace their codes, dates become dates, and special and user-defined missing values become missing.
-    /// Needs Python with the package pyreadstat (`pip install pyreadstat`).
+    /// Value labels replace their codes, dates are written as calendar dates, and special and user-defined missing
+    /// values become ordinary missing values. Needs Python with the package pyreadstat (`pip install pyreadstat`).
     Convert(tributary_convert::Options),
     /// Check a registered table against a job file, cell by cell. Nothing is sent.
     ///
     /// Prints a private report of how many cells in each column were read, missing, not numeric, out of bounds or not
-    /// in the job's lists, and which rows would be skipped. It then gives the line and column of the first error: an
-    /// unreadable row, text that is not UTF-8, a number that is not finite, or an invalid label. The daemon does not
-    /// stop at such errors, because its reply to a job must not depend on a record. It skips the row or treats the
-    /// number as missing, and logs the counts locally. Use this command before a job runs to confirm that the table is
-    /// what the job expects.
+    /// among the values that the job lists, and which rows would be skipped. It then gives the line and column of the
+    /// first error: an unreadable row, text that is not UTF-8, a number that is not finite, or an invalid label. The
+    /// daemon does not stop at such errors, because its reply to a job must not depend on a record. It skips the row or
+    /// treats the number as missing, and logs the counts locally. Use this command before a job runs to confirm that
+    /// the table is what the job expects.
     Check {
         #[command(flatten)]
         dataset: DatasetArgs,
         /// The TOML job file from the central team.
         #[arg(long, value_name = "JOB.toml")]
         job: PathBuf,
-        /// Try this mapping instead of the stored one, as `dataset map` would store it: together with the column
-        /// formats that are detected in the file.
+        /// Use this mapping for the check instead of the stored one, which stays unchanged. As with `dataset map`, the
+        /// column formats that are detected in the table are added to the mapping.
         #[arg(long, value_name = "MAPPING.toml")]
         mapping: Option<PathBuf>,
-        /// Also show the cell values that match none of the job's categories or labels, or of the mapping's code
-        /// tables.
+        /// Also show the cell values that are not among the job's categories or labels, and those that have no entry in
+        /// the mapping's code tables.
         #[arg(long)]
         codes: bool,
     },
     /// Replace the mapping of a registered dataset. Its budget and terms stay as they are.
     ///
-    /// The new mapping must fit the file; otherwise the old one stays. Works beside the running daemon: a new mapping
+    /// The new mapping must fit the file; otherwise the old one stays. The daemon may keep running: a new mapping
     /// affects a job in progress in the same way as a change to the dataset's file.
     Map {
         #[command(flatten)]
         dataset: DatasetArgs,
-        /// The new mapping. Without this option the table is read unmapped, and the previous mapping is printed.
+        /// The new mapping. If neither this option nor --redetect is given, the mapping that you wrote is printed and
+        /// removed.
         #[arg(long, value_name = "MAPPING.toml")]
         mapping: Option<PathBuf>,
         /// Keep the mapping that you wrote, and detect the file's format again. Use this after an intended change of
@@ -74,10 +76,11 @@ pub enum Dataset {
         #[arg(long, conflicts_with = "mapping")]
         redetect: bool,
     },
-    /// Correct the declared number of records after a mistake. Works beside the running daemon.
+    /// Correct the declared number of records after a mistake. The daemon may keep running.
     ///
     /// Refused while a job that uses the old number is running or pending; finished jobs keep their number. Every
-    /// declared number is published outside any privacy budget, so do not update it to track a growing table.
+    /// declared number is published without noise and is not charged to any privacy budget, so do not update it to
+    /// track a growing table.
     Declare {
         #[command(flatten)]
         dataset: DatasetArgs,
@@ -87,7 +90,7 @@ pub enum Dataset {
     },
     /// Retire a dataset: new jobs cannot use it. Jobs in progress continue with it, and its budget and history stay.
     ///
-    /// Works beside the running daemon, which notices within seconds.
+    /// A running daemon applies the change within seconds.
     Retire {
         #[command(flatten)]
         dataset: DatasetArgs,
@@ -97,9 +100,10 @@ pub enum Dataset {
     },
     /// Permanently withdraw a dataset: no job uses it again, and the aggregator is informed. This cannot be undone.
     ///
-    /// Its running jobs end at this node before they spend more privacy budget. Models that were trained on it are
-    /// marked, but keep what they have learnt. Its budget, history and audit events are kept. Works beside the running
-    /// daemon, which notices within seconds. For a reversible alternative, use `dataset retire`.
+    /// Its running jobs end at this node before they spend more privacy budget. The aggregator marks the models that
+    /// were trained on the dataset, but those models keep what they have learnt. The dataset's budget, history and
+    /// audit events are kept. A running daemon applies the change within seconds. For a reversible alternative, use
+    /// `dataset retire`.
     Withdraw {
         #[command(flatten)]
         dataset: DatasetArgs,
@@ -110,12 +114,11 @@ pub enum Dataset {
         #[arg(long)]
         yes: bool,
     },
-    /// Merge a dataset's budget into that of another dataset about the same people. Works beside
-    /// the running daemon.
+    /// Merge a dataset's budget into that of another dataset about the same people. The daemon may keep running.
     ///
-    /// For datasets that were registered without `--shares-budget-with`. What both have spent is added up, the lower
-    /// limit and the smaller delta hold for the sum, and this cannot be undone. Refused while a job is in progress on
-    /// either.
+    /// Use this for datasets that were registered without `--shares-budget-with`. The merged budget has the combined
+    /// spending of both budgets, the lower of their epsilon limits and the smaller of their deltas. The merge cannot be
+    /// undone, and is refused while a job is in progress on either dataset.
     ShareBudget {
         #[command(flatten)]
         dataset: DatasetArgs,
@@ -130,8 +133,7 @@ pub enum Dataset {
     /// dataset.
     ///
     /// Every user with a role at the aggregator may read the card. Nothing in it is derived from the records. Without
-    /// an option, the command shows whether a card exists. Works beside the running daemon, which notices within
-    /// seconds.
+    /// an option, the command shows whether a card exists. A running daemon applies a change within seconds.
     Card {
         #[command(flatten)]
         dataset: DatasetArgs,

@@ -6,16 +6,17 @@ use tributary_data::source::{Layout, Part};
 // Options of `dataset add`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TableLocationArgs {
-    /// The worksheet of an Excel workbook that has several.
+    /// The worksheet to read, if the Excel workbook has several worksheets.
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
-    /// The file to read in a zip archive that has several.
+    /// The file to read from a zip archive, if the archive contains several files.
     #[arg(long, value_name = "NAME")]
     member: Option<String>,
-    /// Read fixed-width text by this layout: a CSV file with the columns name, start, end or width, and optionally decimals.
+    /// Read the table as fixed-width text, with the field positions in this CSV file. The CSV file has the columns
+    /// `name`, `start`, either `end` or `width`, and optionally `decimals` (the number of implied decimal places).
     #[arg(long, value_name = "LAYOUT.csv", value_parser = |path: &str| Layout::from_file(path))]
     layout: Option<Layout>,
-    /// Lines or rows above the header, or above the first record of fixed-width text.
+    /// Number of lines or worksheet rows to skip above the header, or above the first record of fixed-width text.
     #[arg(long, value_name = "N")]
     lines_above: Option<usize>,
 }

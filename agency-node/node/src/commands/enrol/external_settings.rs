@@ -60,8 +60,8 @@ impl ExternalSettings {
         Ok(())
     }
 
-    /// Returns the text and parsed form of `node.toml`: these values of [`ENROLMENT_KEYS`], followed by the settings
-    /// file.
+    /// Returns the text and parsed form of `node.toml`: the [`ENROLMENT_KEYS`] set to `values`, followed by the
+    /// contents of the settings file.
     fn merge(&self, values: [&str; 3]) -> anyhow::Result<(String, Config)> {
         let text = format!("{}{}", toml::to_string(&Config::enrolled(values))?, self.text);
         let config = Config::parse(&text).map_err(anyhow::Error::msg).with_context(|| {

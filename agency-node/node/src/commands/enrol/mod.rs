@@ -38,20 +38,20 @@ pub struct Enrol {
     /// registered that authority. The aggregator then issues no certificate.
     #[arg(long, value_name = "FILE", requires = "own_key")]
     own_certificate: Option<PathBuf>,
-    /// The private key of --own-certificate, PKCS#8 PEM.
+    /// File with the private key of --own-certificate, in PKCS#8 PEM format.
     #[arg(long, value_name = "FILE", requires = "own_certificate")]
     own_key: Option<PathBuf>,
-    /// The proxy to connect through, http://[USER:PASSWORD@]HOST:PORT, or `none`. If left out,
-    /// HTTPS_PROXY and NO_PROXY decide.
+    /// The proxy to connect through, http://[USER:PASSWORD@]HOST:PORT, or `none` to connect directly. If left out, the
+    /// environment variables HTTPS_PROXY and NO_PROXY apply.
     #[arg(long, value_name = "URL")]
     proxy: Option<String>,
     /// The agency's previous name, under which this directory's budget was kept. Ask the central team to revoke that
     /// name; otherwise spending is split across two budget ledgers.
     #[arg(long, value_name = "AGENCY")]
     formerly: Option<String>,
-    /// Template for node.toml, without `aggregator`, `agency` and `aggregator_key`. If the directory is already enrolled,
-    /// the command needs no token and updates only the settings and the aggregator's address, so it
-    /// can run before every start.
+    /// File with the settings to write to node.toml. It must not set `aggregator`, `agency` or `aggregator_key`, which
+    /// this command adds. If the directory is already enrolled, the command needs no token and updates only the
+    /// settings and the aggregator's address, so it can run before every start of the daemon.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["own_certificate", "own_key", "proxy"])]
     settings: Option<PathBuf>,
 }

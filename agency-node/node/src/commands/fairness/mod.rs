@@ -28,15 +28,16 @@ pub enum Fairness {
     /// sent.
     ///
     /// A job whose model failed the fairness gate may estimate how the gap would change without each agency's records.
-    /// This command breaks down this agency's estimate by any columns of the registered table in its current state.
+    /// This command breaks down the estimate for this agency by columns that you choose. It reads the registered
+    /// table's current contents.
     #[command(mut_arg("job", or_job_name))]
     Records {
         #[command(flatten)]
         dir: DataDirArg,
         #[command(flatten)]
         job: JobArgument,
-        /// Columns to group by, under the names that jobs use. They need not be in the job. Numbers with many distinct
-        /// values are grouped into bands.
+        /// Columns to group by, under the names that jobs use. This job need not have used them. A numeric column with
+        /// many distinct values is grouped into quantile bins.
         #[arg(long, value_name = "COLUMN,..", value_delimiter = ',', required = true)]
         by: Vec<String>,
         /// Also list, by line number, the N records whose removal would shrink the gap most.

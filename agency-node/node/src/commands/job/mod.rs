@@ -32,7 +32,7 @@ pub enum Job {
         job: Option<String>,
     },
     /// Show the aggregator's signed checkpoints that this node has stored, or check a job log against them. A rewritten
-    /// or truncated log contradicts at least one.
+    /// or truncated log contradicts at least one checkpoint.
     Checkpoints {
         #[command(flatten)]
         dir: DataDirArg,

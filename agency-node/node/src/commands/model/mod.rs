@@ -28,8 +28,8 @@ pub enum Model {
     /// Write a job's model as safetensors, with its provenance in the metadata. This is the latest certified state,
     /// with this agency's personalised tensors if the job has any.
     ///
-    /// Only the file's owner can read it. A model with personalised tensors must stay at this agency: they contain no
-    /// noise, so anyone who has them can learn about this agency's records.
+    /// Only the file's owner can read it. A model with personalised tensors must stay at this agency: those tensors are
+    /// trained without noise, so anyone who has them can learn about this agency's records.
     #[command(mut_arg("job", or_job_name))]
     Export {
         #[command(flatten)]
@@ -40,8 +40,8 @@ pub enum Model {
         #[arg(long, default_value = "model.safetensors")]
         out: PathBuf,
     },
-    /// Fetch the pretrained model that a job needs: from a folder, the cache that Hugging Face's software keeps, or the
-    /// model hub (set HF_ENDPOINT to use a mirror).
+    /// Fetch the pretrained model that a job needs: from a folder, the local Hugging Face cache, or the model hub (set
+    /// HF_ENDPOINT to use a mirror).
     ///
     /// Every file is checked against the length and SHA-256 that the job gives for it. The daemon itself downloads
     /// nothing and never connects to the model hub.
@@ -54,7 +54,8 @@ pub enum Model {
         #[arg(long, value_name = "FOLDER")]
         from: Option<PathBuf>,
     },
-    /// Run a job's model on synthetic records, and report memory, seconds per round and agreement with the CPU.
+    /// Run a job's model on synthetic records, and report memory use, seconds per round, and how much a gradient
+    /// differs from the one that the CPU computes in full precision.
     ///
     /// It uses the trainer, device and precision of node.toml, reads no dataset and spends no budget. The base model
     /// must have been fetched.

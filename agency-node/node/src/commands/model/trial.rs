@@ -30,7 +30,8 @@ pub struct Options {
     /// Number of synthetic records to time. For a language model, each has the job's full context length.
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=4096))]
     records: u16,
-    /// Skip the comparison with the CPU, which loads the base model a second time in 32-bit floats.
+    /// Do not compare a gradient with the one that the CPU computes. That comparison loads the base model a second time
+    /// in 32-bit floats.
     #[arg(long)]
     no_compare: bool,
 }

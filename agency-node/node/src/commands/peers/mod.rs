@@ -39,9 +39,9 @@ pub enum Peers {
         /// The fingerprint that the other agencies have confirmed.
         fingerprint: RosterFingerprint,
     },
-    /// Print this agency's name and fingerprint, as one line for the others' `peers import`.
+    /// Print this agency's name and fingerprint, as one line that other agencies can read with `peers import`.
     Fingerprint(DataDirArg),
-    /// Pin an agency's signing key by its fingerprint, as that agency itself has given it to you.
+    /// Pin an agency's signing key by its fingerprint. Get the fingerprint directly from that agency.
     Add {
         #[command(flatten)]
         dir: DataDirArg,
@@ -50,8 +50,8 @@ pub enum Peers {
         /// The fingerprint, or the key in hex.
         fingerprint: String,
     },
-    /// Pin the agencies of a file: a name and a fingerprint in each line, as `peers fingerprint` prints them. Lines
-    /// that begin with # are ignored, and so is this agency's own line.
+    /// Pin the signing keys of the agencies listed in a file. Each line has an agency's name and fingerprint, as
+    /// `peers fingerprint` prints them. Lines that begin with # are ignored, and so is this agency's own line.
     Import {
         #[command(flatten)]
         dir: DataDirArg,

@@ -31,7 +31,8 @@ pub(crate) struct Allow {
     /// Allow this operation, such as `query`. May be given several times.
     #[arg(long = "operation", value_name = "OPERATION", group = "rule", value_delimiter = ',', value_parser = operation)]
     operations: Vec<Operation>,
-    /// Allow sums over as few as this many agencies, at least 3.
+    /// Lower the policy's `min_survivors`, the minimum number of agencies in a sum, to N. N must be at least 3. A value
+    /// that is already lower is kept.
     #[arg(long, value_name = "N", group = "rule", value_parser = clap::value_parser!(u16).range(3..))]
     min_survivors: Option<u16>,
 }

@@ -3,21 +3,23 @@
 use clap::ValueEnum;
 use tributary_job::Operation;
 
-/// A named policy. All presets require that the other agencies' keys are pinned, and also require differential privacy
-/// for each record, and a steward's approval for anything but small queries.
+/// A named policy. All presets require pinned keys for the other agencies, record-level differential privacy, and a
+/// steward's approval for anything but small queries. A small query has one round and an epsilon of at most 0.5.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, ValueEnum, serde::Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Preset {
-    /// Queries and statistics, no models. Small queries need no steward's approval.
+    /// Allows queries and statistical analyses, but no model training. Small queries (epsilon at most 0.5) need no
+    /// steward's approval.
     Questions,
-    /// Queries, statistics, tree models and neural networks. Small queries need no steward's approval.
+    /// Allows queries, statistical analyses and the model families `trees`, `mlp` and `cox`. Small queries (epsilon at
+    /// most 0.5) need no steward's approval.
     Standard,
-    /// Like standard, but a steward also approves every query.
+    /// Like standard, but small queries need a steward's approval too.
     Strict,
-    /// For synthetic or public data. Like standard, but it also allows fairness checks and sums over only four
-    /// agencies, and does not enforce the datasets' terms of use.
+    /// For synthetic or public data. Like standard, but it also allows fairness checks and sums over as few as four
+    /// agencies instead of five, and does not enforce the datasets' terms of use.
     Trial,
 }
 

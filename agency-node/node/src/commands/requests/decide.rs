@@ -23,9 +23,9 @@ pub(crate) const MAX_MESSAGE: usize = 200;
 /// Why a request is refused.
 #[derive(Clone, Copy)]
 pub(crate) struct Explanation<'a> {
-    /// For the agency's audit log. If it is empty, the message takes its place.
+    /// The reason to record in the agency's audit log. If it is empty, `message` is recorded instead.
     pub(crate) reason: &'a str,
-    /// For the requester; may be empty. Unlike `reason`, this text is sent outside the agency.
+    /// The message to the requester, which may be empty. Unlike `reason`, this text is sent outside the agency.
     pub(crate) message: &'a str,
 }
 

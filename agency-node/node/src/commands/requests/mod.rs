@@ -56,8 +56,8 @@ pub enum Requests {
     /// Approve a job with a data steward's key. The approval covers only this job and this version of the dataset, and
     /// is valid for the time set by --expires.
     ///
-    /// A pending job is accepted within a second. The policy still applies and may refuse an approved job. An invalid
-    /// approval is not stored.
+    /// The daemon accepts a pending job within a second of its approval. The policy still applies and may refuse an
+    /// approved job. An invalid approval is not stored.
     ///
     /// Approving a study authorises every job of the study that stays within the study's limits, until the study ends.
     /// Jobs with a custom network are covered only with --own-networks.
@@ -123,7 +123,8 @@ pub struct RefusalArgs {
     #[arg(long, value_name = "TEXT", required_unless_present = "message")]
     reason: Option<String>,
     /// A message for the researcher, at most 200 characters. It LEAVES the agency: the central team and other users
-    /// with a role can read it. For a job, it also goes to the other agencies and into the signed job log.
+    /// with a role can read it. If a job is refused, the message also goes to the other agencies and into the signed
+    /// job log.
     #[arg(long, value_name = "TEXT")]
     message: Option<String>,
 }

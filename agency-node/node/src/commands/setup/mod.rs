@@ -46,17 +46,18 @@ pub(crate) struct Setup {
     answers: Answers,
     #[command(flatten)]
     part: TableLocationArgs,
-    /// Take answers from this TOML file. Its keys are `invitation` and the options from --proxy to --roster, with
-    /// underscores. Options take precedence.
+    /// Take answers from this TOML file. Its keys are `invitation` and the names of the options listed in this help
+    /// from --proxy to --roster, with underscores in place of hyphens, such as `epsilon_limit`. Command-line options
+    /// override the file.
     #[arg(long, value_name = "SETUP.toml")]
     file: Option<PathBuf>,
     /// Never prompt, even on a terminal.
     #[arg(long)]
     no_input: bool,
-    /// Do not run the daemon at the end, because a service manager will.
+    /// Do not run the daemon at the end. Use this if a service manager starts the daemon.
     #[arg(long)]
     no_serve: bool,
-    /// Serve with this trainer instead of the configured one.
+    /// Run the daemon with this trainer instead of the one set in node.toml.
     #[arg(long, value_name = "TRAINER", conflicts_with = "no_serve",
         value_parser = PossibleValuesParser::new(TrainerKind::NAMES).try_map(|name| name.parse::<TrainerKind>()))]
     trainer: Option<TrainerKind>,

@@ -12,11 +12,11 @@ use crate::commands::policy::preset::Preset;
 #[derive(Debug, Default, clap::Args, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Answers {
-    /// The invitation from the central team; `-` reads standard input. Not needed once the node is enrolled.
+    /// File with the invitation from the central team; `-` reads standard input. Not needed once the node is enrolled.
     #[arg(value_name = "INVITATION")]
     pub(super) invitation: Option<PathBuf>,
-    /// The proxy to connect through, http://[USER:PASSWORD@]HOST:PORT, or `none`. If left out, HTTPS_PROXY and NO_PROXY
-    /// decide.
+    /// The proxy to connect through, http://[USER:PASSWORD@]HOST:PORT, or `none` to connect directly. If left out, the
+    /// environment variables HTTPS_PROXY and NO_PROXY apply.
     #[arg(long, value_name = "URL")]
     pub(super) proxy: Option<String>,
     /// The table. It is read in place and never copied.
@@ -26,22 +26,23 @@ pub(super) struct Answers {
     /// name.
     #[arg(long, value_name = "NAME")]
     pub(super) dataset: Option<String>,
-    /// How the table's columns become those that jobs use, as for `dataset add`.
+    /// A TOML file that maps the table's columns to those that jobs use, as for `dataset add`.
     #[arg(long, value_name = "MAPPING.toml")]
     pub(super) mapping: Option<PathBuf>,
     /// Maximum total epsilon that all jobs may ever spend on the dataset; 4 if left out. It can never be raised.
     #[arg(long, value_name = "EPSILON")]
     pub(super) epsilon_limit: Option<f64>,
-    /// The record count to declare publicly; a round number above the table's row count if left out.
+    /// The record count to declare publicly. If left out, it is the smallest of 100, 150, 200, 300, 400, 600, 800,
+    /// 1000, 1500 and so on that is at least 1.1 times the table's row count.
     #[arg(long, value_name = "N")]
     pub(super) declared_records: Option<u64>,
-    /// The policy to start from.
+    /// The preset from which the policy file is written, if that file does not exist yet.
     #[arg(long, value_enum)]
     pub(super) preset: Option<Preset>,
     /// Whether researchers see the policy's limits, so that they can keep their jobs within them; true if left out.
     #[arg(long, value_name = "BOOL")]
     pub(super) publish_limits: Option<bool>,
-    /// The data steward, who approves studies and jobs.
+    /// The name of the data steward, who approves studies and jobs.
     #[arg(long, value_name = "NAME")]
     pub(super) steward: Option<String>,
     /// The public key that the steward has made with `steward key`.

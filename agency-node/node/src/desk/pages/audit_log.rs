@@ -66,7 +66,7 @@ fn row(line: &str) -> [Text; 2] {
     let Ok(entry) = serde_json::from_str::<Entry>(line) else {
         return [Text::default(), Text::strong("an entry that cannot be read")];
     };
-    // Newer software may write kinds that this one does not know.
+    // Newer software may write event kinds that this version does not know.
     let event = Event::from_body(&entry.body);
     let description = event.map_or_else(|_| entry.kind.clone(), |event| event.describe());
     [Text::from(entry.at), Text::from(description)]

@@ -125,7 +125,8 @@ async fn job_names(
     Ok(names)
 }
 
-/// Renders the table of jobs. `unprotected` lists those that released exact sums, whose cost is unbounded.
+/// Renders the table of jobs. `unprotected` lists the jobs that released sums without noise, whose privacy cost is
+/// unbounded.
 fn jobs_table(
     spendings: &[JobSpending],
     names: &BTreeMap<String, String>,

@@ -29,13 +29,13 @@ use crate::state::storage::{Change, DatasetRow, Storage};
 #[derive(Debug, Default, clap::Args)]
 #[group(multiple = false)]
 pub struct CardAction {
-    /// Print a file to fill in, with the names of the table's columns. Nothing is published.
+    /// Print a TOML template of a card to fill in, with the names of the table's columns. Nothing is published.
     #[arg(long)]
     new: bool,
     /// Publish this file, replacing the current card.
     #[arg(long, value_name = "CARD.toml")]
     set: Option<PathBuf>,
-    /// Print the card as a file, to change it and publish it again.
+    /// Print the published card as TOML, so that you can edit it and publish it again with --set.
     #[arg(long)]
     show: bool,
     /// Remove the card from the catalogue. Others may have read it already.

@@ -22,24 +22,26 @@ pub struct Config {
     pub database: String,
     /// The database role, which should have read-only access.
     pub user: String,
-    /// A file with the password, relative to this file. Give it mode 0600; mode 0440, as set by systemd or Kubernetes,
-    /// is also accepted.
+    /// Path of a file with the password, relative to this configuration file. Give the password file mode 0600; mode
+    /// 0440, as set by systemd or Kubernetes, is also accepted.
     pub password_file: Option<PathBuf>,
-    /// An environment variable with the password.
+    /// The name of an environment variable that holds the password.
     pub password_env: Option<String>,
     /// Whether the connection is encrypted and the server's certificate is verified. Default: `off` with `socket`, and
     /// `verify` with `host`.
     pub tls: Option<Tls>,
-    /// The CA certificates that issue the server's certificate, in PEM format and relative to this file. The default is
-    /// the system's trust store. The built-in public certificate authorities are trusted in either case.
+    /// Path of a PEM file with the CA certificates that verify the server's certificate, relative to this configuration
+    /// file. The default is the system's trust store. The built-in public certificate authorities are trusted too,
+    /// whether or not `ca` is set.
     pub ca: Option<PathBuf>,
     /// PEM file with the node's client certificate, relative to this file. It requires `client_key`.
     pub client_cert: Option<PathBuf>,
-    /// The private key of the client certificate.
+    /// File with the private key of `client_cert`.
     pub client_key: Option<PathBuf>,
-    /// A single SELECT statement. It needs `ORDER BY` if a job uses each person's first rows.
+    /// A single SELECT statement whose result is the dataset. It needs `ORDER BY` if a job uses only the first rows of
+    /// each person.
     pub query: String,
-    /// Rows that are fetched at a time.
+    /// Number of rows that are fetched in one batch.
     #[serde(default = "fetch_rows")]
     pub fetch_rows: u32,
     /// Maximum seconds that the database may spend on fetching one batch of rows, or on computing the sums for a
@@ -57,7 +59,7 @@ pub enum PushdownMode {
     /// The database sends every row, and the node computes the query.
     Rows,
     /// The database groups and sums all rows. The response time shows other parties roughly how many groups there are,
-    /// and thus something about which rows match.
+    /// and thus something about which rows match the query's conditions.
     Sums,
     /// The database groups and sums only the candidate rows that its indexes find. The response time shows other
     /// parties roughly how many such rows there are.
@@ -70,7 +72,7 @@ pub enum PushdownMode {
 pub enum Tls {
     /// Encrypted; certificate and host name are checked.
     Verify,
-    /// Unencrypted. Allowed only for a socket or a server on this machine.
+    /// Unencrypted. Allowed only for a Unix socket or a server on this machine.
     Off,
 }
 

@@ -69,7 +69,7 @@ impl Type {
     /// Returns an expression for the `float8` value that the node would parse from the cell's text.
     pub(super) fn number(self, cell: &str) -> String {
         match self {
-            // Cast through text, so that the value is 0.1 and not 0.100000001490116.
+            // Cast through text, so that the `float4` value 0.1 becomes 0.1 and not 0.100000001490116.
             Self::Single => format!("{cell}::text::float8"),
             // The cast fails for numbers that would round to 0 or infinity, so `CASE` handles those. The two limits are
             // the exact magnitudes at which rounding to `f64` starts to give 0 or infinity.
