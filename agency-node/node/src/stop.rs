@@ -52,7 +52,7 @@ pub fn on_signals(drain: Duration) -> anyhow::Result<ShutdownSignal> {
     Ok(stopping)
 }
 
-/// Returns once this node was asked to stop, however urgently.
+/// Waits until this node is asked to stop, either immediately or after the running attempt.
 pub async fn stop_requested(stopping: &mut ShutdownSignal) {
     // A dropped sender also means that the process is exiting.
     let _ = stopping.wait_for(|stop| *stop >= Stop::Drain).await;

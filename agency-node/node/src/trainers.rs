@@ -134,8 +134,8 @@ impl Trainers {
         Ok(trainer)
     }
 
-    /// Returns the compute resources for trainers. Without the trainer program no accelerator is usable, so the node
-    /// trains what it can on the CPU.
+    /// Returns the compute resources for trainers. Without the trainer program no accelerator is usable, so the device
+    /// `auto` falls back to the CPU.
     pub(crate) fn compute(&self) -> Compute {
         let compute = self.program.compute;
         let falls_back_to_cpu = compute.device == Device::Auto && !self.program.is_installed();
@@ -144,7 +144,7 @@ impl Trainers {
 
     /// Returns whether the node must refuse to start if its trainer program does not work. An operator who requests
     /// CUDA should not discover during a job that the GPU is missing. If neither the trainer program nor the
-    /// transformers trainer is installed, the node starts and trains what it can.
+    /// transformers trainer is installed, the node starts and trains only the models that need neither program.
     pub fn required_at_start(&self) -> bool {
         let Machine { has_libtorch, has_transformers, .. } = self.machine();
         self.program.compute.device == Device::Cuda && (has_libtorch || has_transformers)
@@ -159,7 +159,7 @@ impl Trainers {
     }
 
     /// As [`Self::probe_devices`], for the daemon's start. Importing PyTorch can take a minute, so the transformers
-    /// trainer is located but not started, unless the node must not start without its GPU.
+    /// trainer is located but not started, unless `required_at_start` is true.
     ///
     /// # Errors
     /// As [`Self::probe_devices`].

@@ -37,7 +37,8 @@ static SETTINGS: Mutex<ComputeSettings> = Mutex::new(ComputeSettings {
 });
 
 /// Configures all trainers that this process builds from now on, and returns a description of the effective settings.
-/// The default is one CPU thread. Fully connected networks and survival models are small, so they stay on the CPU.
+/// Until this is called, trainers use one CPU thread. Fully connected networks and survival models are small, so they
+/// stay on the CPU.
 ///
 /// # Errors
 /// The requested device is unavailable.

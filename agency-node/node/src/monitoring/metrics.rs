@@ -190,7 +190,8 @@ impl Metrics {
         self.requests_waiting.set(i64::try_from(waiting).unwrap_or(i64::MAX));
     }
 
-    /// Records the skew between this machine's clock and the aggregator's, both in Unix seconds.
+    /// Records the skew between this machine's clock and the aggregator's. `local` and `remote` are their respective
+    /// times in Unix seconds.
     pub fn clock_skew(&self, local: u64, remote: u64) {
         let seconds = |time| i64::try_from(time).unwrap_or(i64::MAX);
         self.skew.set(seconds(local).saturating_sub(seconds(remote)));

@@ -204,7 +204,7 @@ async fn maintain_session(
             // The aggregator's operator must fix this error and may do so at any time, so keep retrying.
             Err(error) => SessionEnd::Refused(error.to_string()),
         };
-        // A long-lived session shows that the connection works.
+        // A long-lived session shows that the connection works, so reset the backoff.
         if started.elapsed() > max_backoff {
             backoff.reset();
         }

@@ -85,8 +85,9 @@ impl Node {
         Self::wait_and_reopen(settings, (Some(storage), error), outage, metrics_and_stop).await
     }
 
-    /// Reopens the node after a command has released its lock on the data directory. It waits for the disk and policy
-    /// as [`Self::recover`] does, since no shutdown was requested.
+    /// Reopens the node after a command has released its lock on the data directory. If the disk is unwritable or the
+    /// policy is unusable, it waits as [`Self::recover`] does instead of failing, because the daemon was not asked to
+    /// stop.
     ///
     /// # Errors
     /// Returns any other failure to open the node.

@@ -42,7 +42,7 @@ use crate::stop::{ShutdownSignal, Stop, immediate_stop_requested, stop_requested
 /// writes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After this long without a job message, none is assumed to be in flight.
+/// After this long without a job message, the node assumes that no job message is in flight.
 const IDLE_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// Time allowed for the last frames when a session closes.
@@ -53,8 +53,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum SessionEnd {
     /// The connection is gone; try again.
     Lost(String),
-    /// The aggregator or a proxy in between refuses the session until the operator of that aggregator or proxy acts. An
-    /// immediate retry is useless but harmless.
+    /// The aggregator or a proxy in between refuses the session until the operator of that aggregator or proxy acts.
+    /// Retrying before then is useless but harmless.
     Refused(String),
     /// This node must not reconnect until its operator acts. The halt is durable: see [`crate::state::halt`].
     Halted(String),

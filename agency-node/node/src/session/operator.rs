@@ -72,7 +72,7 @@ impl OperatorState {
         &mut self.clock
     }
 
-    /// Why no job runs here: the policy's file is gone or cannot be used.
+    /// Returns the problem if the policy file is missing or unusable, in which case no job runs at this node.
     pub fn policy_problem(&self) -> Option<&str> {
         self.policy_problem.as_deref()
     }

@@ -78,7 +78,7 @@ fn handle_local_output(gate: &mut Gate, now: &Now, output: Output) {
     }
 }
 
-/// Sends a frame. This blocks while the aggregator is not reading, until an immediate stop is requested.
+/// Sends a frame. This blocks while the aggregator is not reading, unless the daemon is asked to stop immediately.
 pub(super) async fn send(
     to_server: &mpsc::Sender<NodeFrame>,
     frame: FromNode,

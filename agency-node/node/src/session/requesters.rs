@@ -22,7 +22,7 @@ const MAX_REMEMBERED: usize = 10 * MAX_WAITING;
 pub(super) struct Requesters(VecDeque<(String, Requester)>);
 
 impl Requesters {
-    /// Records the requester of an offer. A frame that ends a study keeps the earlier requester.
+    /// Records the requester of an offer. A frame that ends a study leaves the recorded requester unchanged.
     pub(super) fn remember(&mut self, frame: &ToNode) {
         let (hash, requester) = match frame {
             ToNode::JobOffer(offer) => {

@@ -123,7 +123,7 @@ impl Gate {
         }
     }
 
-    /// Checks that an upload was charged. The same bytes may be sent again.
+    /// Checks that an upload was charged. Resending the same upload needs no new charge.
     ///
     /// # Errors
     /// Fails if no charge for the upload's attempt is durable.

@@ -1,8 +1,9 @@
 //! Chooses how a network's per-record gradients are computed. The choice depends only on the job, never on timing,
 //! hardware or data.
 //!
-//! Either one backward pass yields the separate gradients of a whole microbatch, or each record gets an ordinary pass
-//! of its own, in the same way as a privacy unit with several records gets one pass of its own.
+//! Either one backward pass yields the separate gradients of a whole microbatch, or each record gets an ordinary
+//! backward pass of its own. The second method is also used for privacy units with several records, with one pass per
+//! unit.
 
 use std::collections::BTreeMap;
 

@@ -13,8 +13,9 @@ fn tensor_dim(dim: u32) -> i64 {
     i64::from(dim) + 1
 }
 
-/// Inserts dimensions of size 1 after the batch dimension until there are `dims`. PyTorch broadcasts from the last
-/// dimension, and the batch dimension of one operand must never align with a non-batch dimension of another.
+/// Inserts dimensions of size 1 after the batch dimension until the tensor has `dims` dimensions in total. PyTorch
+/// broadcasts from the last dimension, and the batch dimension of one operand must never align with a non-batch
+/// dimension of another.
 pub(super) fn align_rank(value: &Tensor, dims: usize) -> Result<Tensor, PerSampleError> {
     let size = value.size();
     let missing = dims.saturating_sub(size.len());

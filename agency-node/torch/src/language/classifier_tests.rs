@@ -218,7 +218,7 @@ fn last_block_adapter_gradients_match_the_fully_adapted_model() {
 #[test]
 fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
     let folder = tempfile::tempdir().unwrap();
-    // No other test has a base of these sizes, and so none shares the cache.
+    // No other test has a base model of these sizes, so no other test shares the cache.
     let mut model = write_base_with_sizes(folder.path(), [4, 2, 6], |_, _, _| true);
     model.lora.as_mut().unwrap().layers = Some(0);
     let assets = Assets::new(folder.path());
@@ -387,7 +387,7 @@ fn rust_and_libtorch_adapter_trainers_agree() {
         ([8, 2, 12], 1, None, vec![Query, Down]),
         ([32, 2, 48], 3, None, vec![Value, Query, Key, Output, Up, Down]),
         ([24, 3, 20], 2, Some(1), vec![Up, Key]),
-        // Attention heads that span several SIMD registers and start in the middle of one.
+        // In this case an attention head spans several SIMD registers, and may start in the middle of a register.
         ([40, 2, 20], 1, None, vec![Query, Value]),
         // Train only the classification head.
         ([24, 3, 20], 2, Some(0), vec![Query]),

@@ -173,7 +173,7 @@ fn released_adapter_logits_match_peft() {
             ClassifierTrainer::new(&model, CONTEXT, CLASSES, &Assets::new(&base)).unwrap();
         let logits = trainer.logits(&parameters, Rows::new(&texts, CONTEXT).unwrap()).unwrap();
         let comparison = compare_with_peft(&python, folder.path(), &logits);
-        // The head has 24 weights and a bias per class. All other parameters belong to the adapters.
+        // For each class, the head has 24 weights and one bias. All other parameters belong to the adapters.
         let head = CLASSES * (24 + 1);
         assert_eq!(comparison["adapters"].as_u64().unwrap(), (parameters.len() - head) as u64);
     }

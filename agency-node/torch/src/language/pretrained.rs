@@ -92,8 +92,8 @@ fn check_config(resolved: &Resolved, assets: &Assets) -> Result<(), String> {
     check_decoder_config(&path, &resolved.network)
 }
 
-/// Reads all parameters from a checkpoint. Weights used only in matrix products are stored in the products' data type.
-/// Some checkpoints omit the common prefix of the tensor names.
+/// Reads all parameters from a checkpoint. Weights used only in matrix products are kept in the data type in which
+/// those products are computed. Some checkpoints omit the common prefix of the tensor names.
 fn read_base(
     paths: &[PathBuf],
     parameters: &mut Parameters,

@@ -8,7 +8,8 @@ use std::array;
 
 use pulp::Arch;
 
-/// Rows and columns of a [`Tile`]: one tile fills twelve SIMD registers of 256 bits, or six of 512.
+/// Number of rows of a [`Tile`]. With `COLUMNS` columns, one tile fills twelve SIMD registers of 256 bits, or six
+/// of 512.
 pub(crate) const ROWS: usize = 6;
 pub(crate) const COLUMNS: usize = 16;
 /// Number of tile rows that fit in registers as f64.
@@ -262,7 +263,7 @@ mod tests {
         (0..count).map(value).collect()
     }
 
-    /// `sum_t left_t right_t^T`, row major, by definition.
+    /// `sum_t left_t right_t^T`, in row-major order, computed directly from the definition.
     fn naive_outer_sums(left: &[f32], rows: usize, right: &[f32], columns: usize) -> Vec<f64> {
         let mut sum = vec![0.0; rows * columns];
         for (left, right) in left.chunks(rows).zip(right.chunks(columns)) {

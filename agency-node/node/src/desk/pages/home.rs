@@ -103,7 +103,7 @@ fn attention_section(
     }
 }
 
-/// Returns a warning if an offered dataset has no budget left.
+/// Returns a warning if a dataset that is neither retired nor withdrawn has no privacy budget left.
 fn exhausted_warning(dataset: &DatasetState) -> Option<String> {
     let budget =
         dataset.budget.as_ref().filter(|budget| dataset.is_offered() && !budget.unprotected)?;

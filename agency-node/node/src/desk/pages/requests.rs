@@ -39,7 +39,7 @@ pub async fn page(
 
 async fn list(context: &CommandContext, all: bool) -> anyhow::Result<Markup> {
     let mut requests = list_requests(context, all).await?;
-    // List the requests that need a decision first.
+    // Move the requests that need a decision to the top of the list.
     requests.sort_by_key(|request| request.state != "waits");
     let columns = ["request", "dataset", "status", "since", "reason"].map(Column::Text);
     let rows: Vec<Vec<Markup>> = requests.iter().map(row).collect();

@@ -1,9 +1,9 @@
 //! Runs the desk (the data stewards' web interface) as a service. Stewards sign in through the agency's OpenID Connect
 //! provider, and confirm actions with a passkey.
 //!
-//! A sign-in lets a steward read and refuse requests. Any action that can authorise jobs (an approval or a change of a
-//! dataset card) also needs a passkey that the node's operator has registered. The identity provider's administrators
-//! therefore cannot approve anything.
+//! A sign-in lets a steward read and refuse approval requests. Any action that can authorise jobs (an approval or a
+//! change of a dataset card) also needs a passkey that the node's operator has registered. The identity provider's
+//! administrators therefore cannot approve anything.
 
 pub(super) mod ceremony;
 pub(super) mod passkey;

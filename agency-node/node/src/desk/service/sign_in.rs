@@ -28,7 +28,7 @@ pub struct RedirectTarget {
     pub(super) next: String,
 }
 
-/// What the provider posts when a person has signed out there.
+/// The form that the identity provider posts when a person has signed out at that provider.
 #[derive(Deserialize)]
 pub struct Logout {
     logout_token: String,

@@ -57,7 +57,7 @@ fn challenge_in(page: &str) -> [u8; 32] {
     hex::decode(&rest.unwrap()[..64]).unwrap().try_into().unwrap()
 }
 
-/// Creates a passkey at the desk, which then waits for the operator.
+/// Creates a passkey at the desk. The passkey stays pending until the operator registers it.
 async fn create_passkey(site: &DeskClient) -> Authenticator {
     let (challenge, authenticator) =
         (challenge_in(&site.get("/passkey").await), Authenticator::new(ADDRESS));

@@ -12,7 +12,7 @@ use tributary_ledger::Head;
 /// Name of the file.
 pub const FILE: &str = "audit.head";
 
-/// Name of the file that is locked while an entry is made.
+/// Name of the file that is locked while an entry is appended.
 const LOCK: &str = "audit.lock";
 
 /// First line of the file. It is stored and read back: never reword it.

@@ -118,8 +118,8 @@ impl HeadHasher {
 #[derive(Debug, Default)]
 pub struct ReportedHead {
     marks: Option<HeadHasher>,
-    /// Whether the head may be reported. An unchecked report could overwrite the aggregator's record of a longer
-    /// ledger.
+    /// Whether the ledger has been compared with the aggregator's record, so that the head may be reported. Reporting
+    /// it earlier could overwrite the aggregator's record of a longer ledger.
     is_checked: bool,
     last_sent: Option<LedgerMark>,
 }

@@ -107,8 +107,8 @@ impl Storage {
         let (reason, by) = (reason.to_owned(), by.to_owned());
         let gap = Event::RecordGap { lost: lost.clone(), reason, by };
         appender.append(&mut transaction, at, &gap).await?;
-        // The head file keeps the lost head until the gap event is committed. After an earlier failure or crash, the
-        // loss therefore stays visible and the recovery can be repeated.
+        // The head file keeps the lost head until the gap event is committed. If a failure or crash precedes that
+        // commit, the loss therefore stays visible and the recovery can be repeated.
         transaction.commit().await?;
         appender.finish(Flush::Now)?;
         Ok(lost)

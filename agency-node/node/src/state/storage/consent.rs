@@ -262,8 +262,8 @@ impl Storage {
         Ok(requests(sqlx::query_as(select).fetch_all(&self.pool).await?))
     }
 
-    /// Returns the jobs with this hash prefix whose requests were deleted to make room. Their time of first offer is
-    /// unknown.
+    /// Returns the jobs with this hash prefix whose approval requests were deleted to stay within the limit on stored
+    /// requests. Their time of first offer is unknown.
     ///
     /// # Errors
     /// Fails on database errors.

@@ -82,7 +82,7 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let mut count = 0;
         for line in lines.map_while(Result::ok) {
-            // The test harness may prefix the first line.
+            // The test harness may print its own text at the start of the first line.
             let Some((_, round)) = line.split_once("sent ") else { continue };
             sent_rounds.push(round.trim().parse::<u32>().unwrap());
             count += 1;

@@ -125,7 +125,7 @@ mod tests {
         assert!(storage.mark_steward_asked("j").await.unwrap());
         assert_eq!(storage.jobs_not_notified().await.unwrap(), [("j".to_owned(), "{}".to_owned())]);
         storage.mark_notified("j").await.unwrap();
-        // Offered again in the next session.
+        // The aggregator offers the job again in the next session.
         storage.persist(&requested()).await.unwrap();
         assert!(
             !storage.mark_steward_asked("j").await.unwrap()

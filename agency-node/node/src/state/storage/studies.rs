@@ -159,7 +159,7 @@ mod tests {
         let pending = [("a".to_owned(), "{}".to_owned())];
         assert_eq!(storage.studies_not_notified().await.unwrap(), pending);
         storage.mark_notified("a").await.unwrap();
-        // Offered again in the next session.
+        // The aggregator offers the study again in the next session.
         offer(&storage, "a", "2026-01-02", "2026-01-02T00:00:00Z").await;
         assert_eq!(storage.studies_not_notified().await.unwrap(), []);
         assert_eq!(storage.count_pending_studies().await.unwrap(), 1);

@@ -149,7 +149,8 @@ mod tests {
         let event =
             Event::RoundCertified { job: "ab".into(), round: 0, attempt: 0, survivors: Vec::new() };
         let audit_write = Write::Audit(AT, &event);
-        // Returns the ledger's length in the database and in its head file, then the same two for the audit log.
+        // Returns the ledger's length in the database and in its head file, then the audit log's length in the database
+        // and in its head file.
         let lengths = async || {
             let (ledger, audit) =
                 (storage.ledger_entries().await.unwrap(), storage.audit_lines().await.unwrap());
@@ -163,7 +164,7 @@ mod tests {
             .await
             .unwrap();
         assert_eq!(lengths().await, (2, 2, 2, 2));
-        // The last entry is already in the ledger.
+        // `second` is already in the ledger, so the whole transaction must fail.
         let writes_with_duplicate = [audit_write, Write::Change(&third), Write::Change(&second)];
         assert!(storage.write(&writes_with_duplicate).await.is_err());
         assert_eq!(lengths().await, (2, 2, 2, 2));

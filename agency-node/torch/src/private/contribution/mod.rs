@@ -27,7 +27,7 @@ pub(crate) trait UnitGradients {
     fn values_per_unit(&self) -> usize;
 
     /// Computes the gradients of `units`, replacing the previous ones, and adds an upper bound on each unit's squared
-    /// L2 norm, up to f64 rounding, to `squared`. The bound is non-finite if any gradient value is.
+    /// L2 norm, up to f64 rounding, to `squared`. The bound is non-finite if any gradient value is non-finite.
     fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError>;
 
     /// Adds the gradients from the last `compute`, times their weights, to `sum`, the parameter's part of the flat

@@ -115,8 +115,7 @@ impl Attention {
     /// and `{name}.o_proj`.
     ///
     /// # Errors
-    /// A width that is not a multiple of the heads, duplicate parameter names, or a failure of
-    /// libtorch.
+    /// A width that is not a multiple of the number of heads, duplicate parameter names, or a failure of libtorch.
     pub fn new(
         parameters: &mut Parameters,
         name: &str,
@@ -139,7 +138,7 @@ impl Attention {
     /// Builds the layer from existing query, key, value and output projections.
     ///
     /// # Errors
-    /// A width that is not a multiple of the heads.
+    /// A width that is not a multiple of the number of heads.
     pub fn from_projections(
         [query, key, value, output]: [Linear; 4],
         options: AttentionOptions,

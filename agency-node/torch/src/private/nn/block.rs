@@ -16,7 +16,7 @@ pub struct BlockOptions {
     /// Whether the feed-forward part is gated: `down(silu(gate(x)) * up(x))` (SwiGLU, Shazeer 2020)
     /// instead of `down(gelu(up(x)))`.
     pub gated: bool,
-    /// Root-mean-square normalisation instead of layer normalisation.
+    /// Whether to use root-mean-square normalisation instead of layer normalisation.
     pub rms: bool,
     /// The epsilon of the normalisation layers.
     pub eps: f64,
