@@ -17,15 +17,15 @@ use seccompiler::{
 };
 use tributary_training::remote::Confinement;
 
-/// The restriction on files, after it has been applied or found to be unavailable.
+/// The result of restricting file access: the restriction was either applied or found to be unavailable.
 #[derive(Debug)]
 pub struct FileLock {
     is_enforced: bool,
     allows_gpu: bool,
 }
 
-/// Restricts this thread, and those that it starts later, to reading base models. With `gpu` it may also use the device
-/// files and load libraries, because CUDA loads GPU kernels on first use.
+/// Restricts this thread, and those that it starts later, to reading base models. If `gpu` is set, the threads may also
+/// use the GPU's device files and load libraries, because CUDA loads GPU kernels on first use.
 ///
 /// # Errors
 /// Fails if Linux supports Landlock but refuses these rules, or if the node's data directory is inside a library folder

@@ -7,7 +7,7 @@ use tch::Tensor;
 
 use crate::private::{Parameters, PerSampleError};
 
-/// Returns the tensors cached under `name`, and calls `read` on first use.
+/// Returns the tensors cached under `name`. `read` is called only if they are not cached yet.
 ///
 /// # Errors
 /// Fails if `read` fails.
@@ -26,7 +26,8 @@ pub(crate) fn tensors(
     Ok(tensors)
 }
 
-/// Sets all parameters from the base model with this hash, and calls `load` on first use.
+/// Sets all parameters from the base model with this hash. The closure `load` is called only if the model's tensors are
+/// not cached yet.
 ///
 /// # Errors
 /// Fails if `load` fails, or if a cached tensor cannot be assigned to its parameter.

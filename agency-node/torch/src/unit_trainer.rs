@@ -1,4 +1,5 @@
-//! One [`Trainer`] for every family of networks whose gradients are clipped per privacy unit by [`TrainerCore`].
+//! A single [`Trainer`] implementation, shared by all families of networks whose gradients are clipped per privacy unit
+//! by [`TrainerCore`].
 //!
 //! A [`Family`] converts rows to tensors and interprets the outputs; this module has the shared logic. Parameters are
 //! loaded from the flat slice on every call, and no trained state persists between calls.

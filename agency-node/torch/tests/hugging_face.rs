@@ -25,8 +25,8 @@ use tributary_training::{Rows, Trainer as _};
 
 const SCRIPT: &str = "hugging_face.py";
 
-/// Returns a Python interpreter that can import `torch` and `transformers`, or `None` if there is none and the test may
-/// be skipped.
+/// Returns a Python interpreter that can import `torch` and `transformers`, or `None` if there is none and
+/// `TRIBUTARY_REQUIRE_HF` does not forbid skipping the test.
 pub(crate) fn python() -> Option<PathBuf> {
     let configured = std::env::var_os("TRIBUTARY_HF_PYTHON").map(PathBuf::from);
     let python = configured.unwrap_or_else(|| "python3".into());

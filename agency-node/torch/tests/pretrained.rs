@@ -151,8 +151,8 @@ fn pretrained_decoders_and_adapters_match_transformers_and_peft() {
     }
 }
 
-/// Checks the assumptions of clipping: a record's gradient is independent of other records, padding and
-/// prompt tokens (stored as `-2 - token`) have no loss, and an invalid record affects only itself.
+/// Checks the assumptions of clipping: a record's gradient is independent of other records; padding and prompt tokens
+/// (the latter stored as `-2 - token`) have no loss; and an invalid record affects only itself.
 #[test]
 fn gradients_are_per_record_and_cover_only_answer_tokens() {
     let Some(python) = python() else { return };

@@ -349,9 +349,9 @@ impl Trainer for ShiftedTrainer {
     }
 }
 
-/// The suite's rows are real numbers, so it runs on an image model; clipping is the same code for every task. BEiT has
-/// no final normalisation, so large inputs saturate its logits, which the suite needs in order to construct records
-/// whose gradient is zero.
+/// The suite's inputs are arbitrary floating-point values, not tokens, so it runs on an image model; clipping is the
+/// same code for every task. BEiT has no final normalisation, so large inputs saturate its logits, which the suite
+/// needs in order to construct records whose gradient is zero.
 #[test]
 fn the_conformance_suite_holds() {
     let Some(fixture) = fixture() else { return };

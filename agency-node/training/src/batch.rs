@@ -39,7 +39,7 @@ impl<'a> Rows<'a> {
     /// A view of `values` as rows of `width` inputs.
     ///
     /// # Errors
-    /// [`TrainerError::RaggedRows`] if the width is zero or the values are not whole rows.
+    /// [`TrainerError::RaggedRows`] if the width is zero or the number of values is not a multiple of the width.
     pub fn new(values: &'a [f32], width: usize) -> Result<Self, TrainerError> {
         if width == 0 || !values.len().is_multiple_of(width) {
             return Err(TrainerError::RaggedRows { values: values.len(), width });

@@ -17,9 +17,9 @@ use crate::trainer::MAX_CACHE_BYTES;
 pub struct CacheStatus {
     /// Number of cached records. The number falls only if the cache was lost, as when a trainer program restarts.
     pub entries: u64,
-    /// How often a record was computed because the cache did not hold it.
+    /// The number of times that a record's value was computed because the cache did not hold it.
     pub misses: u64,
-    /// How often a record was not stored for lack of room.
+    /// The number of times that a record's value was not stored because it would exceed the cache's size limit.
     pub rejected: u64,
 }
 
@@ -62,8 +62,8 @@ impl<K, V> RecordCache<K, V> {
 }
 
 impl<K: Eq + Hash, V> RecordCache<K, V> {
-    /// Applies `copy` to a record's cached value; `None` counts as a miss. The caller then computes the value without
-    /// holding the lock, so that other threads can read meanwhile.
+    /// Applies `copy` to a record's cached value. If the record is not cached, counts a miss and returns `None`. The
+    /// caller then computes the value without holding the lock, so that other threads can read meanwhile.
     pub fn get<T>(&self, key: &K, copy: impl FnOnce(&V) -> T) -> Option<T> {
         let mut store = self.lock();
         let found = store.values.get(key).map(copy);

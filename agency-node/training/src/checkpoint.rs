@@ -43,7 +43,8 @@ impl Checkpoint {
         paths.iter().map(|path| Shard::open(path)).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Reads the first tensor that matches one of `names`, in row-major order.
+    /// Reads the tensor with the first of `names` that the checkpoint contains, and returns its values in row-major
+    /// order.
     ///
     /// # Errors
     /// The tensor is missing, has the wrong shape or data type, or is not finite. The message states what was found.

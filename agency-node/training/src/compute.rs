@@ -20,12 +20,13 @@ pub struct Compute {
     pub device: Device,
     /// Precision of matrix products.
     pub precision: Precision,
-    /// Rows processed at a time, overriding the job's `microbatch`. This trades memory for speed.
+    /// Rows processed at a time, overriding the job's `microbatch`. A larger value uses more memory to gain speed.
     pub microbatch: Option<NonZeroUsize>,
     /// Limit in bytes on the combined size of the per-thread gradient sums, not counting the first thread's. Fewer
     /// threads are used if the sums would exceed the limit.
     pub sums: u64,
-    /// Whether the transformers trainer recomputes each block in the backward pass; `None` decides by the model's size.
+    /// Whether the transformers trainer recomputes each block in the backward pass (gradient checkpointing). With
+    /// `None`, it does so only if the activations would be large.
     #[serde(default)]
     pub checkpointing: Option<bool>,
 }
@@ -50,7 +51,8 @@ pub enum Precision {
     /// 32-bit floating point (f32).
     #[default]
     Full,
-    /// bfloat16 if the hardware supports it. All other operations use f32.
+    /// The libtorch trainer computes matrix products in bfloat16 if the hardware supports that type, and everything
+    /// else in f32. The transformers trainer always uses bfloat16 for the base model, and f32 for adapters.
     Mixed,
     /// As `mixed`, and the transformers trainer stores the base model's linear layers in 4 bits (NF4; Dettmers et al.
     /// 2023).

@@ -1,7 +1,7 @@
-//! Named parameters of a network, frozen or trainable, and their flat order.
+//! Named parameters of a network, frozen or trainable, and their order in the flat parameter vector.
 //!
-//! They never carry `requires_grad`: gradients come from the [`Tape`](super::Tape). Initial values are a public
-//! function of a seed and do not use libtorch's random number generators.
+//! The parameter tensors never have `requires_grad` set: gradients come from the [`Tape`](super::Tape). Initial values
+//! are a public function of a seed and do not use libtorch's random number generators.
 
 use tch::{Device, Kind, Tensor};
 
@@ -152,7 +152,7 @@ impl Parameters {
         Ok(())
     }
 
-    /// Initialises a parameter from `origin`. The flat vector then stores its difference from `origin`.
+    /// Initialises a parameter from `origin`. The flat vector then stores the parameter's value minus `origin`.
     ///
     /// # Errors
     /// A tensor of the wrong shape or data type, or a failure of libtorch.
@@ -330,7 +330,7 @@ fn mix(value: u64) -> u64 {
     value ^ (value >> 31)
 }
 
-/// Value number `i` of a stream, uniform in `[-1, 1)`.
+/// Returns value number `i` of the pseudorandom sequence with the seed `stream`. The values are uniform in `[-1, 1)`.
 fn uniform_value(stream: u64, i: u64) -> f64 {
     // The top 53 bits, divided by 2^52, are uniform in [0, 2).
     let bits = mix(stream.wrapping_add(i.wrapping_mul(0x9e37_79b9_7f4a_7c15))) >> 11;

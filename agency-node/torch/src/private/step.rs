@@ -211,8 +211,8 @@ mod tests {
     #[test]
     fn float_error_is_within_the_planned_bound() {
         assert!(float_error(10_000) < 1e-7 && float_error(1) > 0.0);
-        // A node passes at most `SUM_GROUP_ROWS` rows per call, and its planned error bound must cover one call's
-        // error.
+        // A node passes at most `SUM_GROUP_ROWS` rows per call, and the node's bound on the rounding error
+        // (`table_float_error`) must cover that of one call.
         assert!(float_error(SUM_GROUP_ROWS) <= table_float_error(SUM_GROUP_ROWS));
     }
 }

@@ -229,7 +229,8 @@ impl<'a> Tape<'a> {
         self.records
     }
 
-    /// The leaves of [`Tape::differentiable`] for the trainable parameters, in their order.
+    /// Returns the autograd leaves of a [`Tape::differentiable`] pass: one per trainable parameter, in the parameters'
+    /// order.
     pub(crate) fn leaves(&self) -> Vec<Tensor> {
         match &self.mode {
             Mode::Differentiable(leaves) => {

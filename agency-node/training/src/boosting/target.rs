@@ -17,7 +17,8 @@ const MIN_CURVATURE: f32 = 1e-6;
 pub enum Target {
     /// One of two values; the score is a logit.
     Binary,
-    /// One of the given number of classes, each with a score whose softmax is its probability.
+    /// One of the given number of classes, each with its own score. The softmax of the scores gives the class
+    /// probabilities.
     Classes(usize),
     /// A number; the score is the prediction.
     Number,
@@ -75,9 +76,9 @@ impl Target {
         }
     }
 
-    /// Computes the first and second derivative of each record's loss with respect to the score `output`. As in
-    /// XGBoost, the multiclass second derivative is twice that of Friedman 2001, because the trees of all classes are
-    /// added at once.
+    /// Computes the first and second derivative of each record's loss with respect to the score with the index
+    /// `output`. As in XGBoost, the multiclass second derivative is twice that of Friedman 2001, because the trees of
+    /// all classes are added at once.
     pub(super) fn gradients(
         self,
         means: &[f32],

@@ -31,7 +31,8 @@ pub(super) struct Records {
 }
 
 /// Returns the fully connected test models. They cover logistic regression, one and two hidden layers, odd and even
-/// widths (many libraries have special kernels for small ones), the size of a real job, and multiclass outputs.
+/// widths (many libraries have special kernels for small widths), a network as large as that of a real job, and
+/// multiclass outputs.
 pub(super) fn perceptrons() -> Vec<Model> {
     // Each entry is (hidden layer widths, inputs, outputs).
     let models: [(&[u32], usize, usize); 9] = [
@@ -51,7 +52,7 @@ pub(super) fn perceptrons() -> Vec<Model> {
     models.iter().map(model).collect()
 }
 
-/// Every model with a trainer and its initial parameters.
+/// Builds one case per model, which holds the model's trainer and initial parameters.
 pub(super) fn cases(config: &SuiteConfig<'_>) -> Vec<Case> {
     config.models.iter().map(|model| case(config, model)).collect()
 }
@@ -239,7 +240,8 @@ impl Case {
         sum.expect("the trainer should accept valid input")
     }
 
-    /// Probabilities, or the mean squared error of each row if the model predicts values of the row itself.
+    /// Returns the predicted probabilities or, if the model predicts values of its input row instead of a label, each
+    /// row's mean squared error.
     pub(super) fn predict(&mut self, records: &Records) -> Vec<f32> {
         let rows = records.batch().rows();
         if !self.predicts_row_values() {

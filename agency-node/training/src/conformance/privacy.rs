@@ -63,8 +63,8 @@ pub(super) fn one_record_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteCo
 
 /// A record's contribution is bit-identical alone, at every position, and among any other records.
 ///
-/// To isolate it, the other records contribute exact zeros: they are NaN, or are predicted correctly with a probability
-/// of exactly 0 or 1.
+/// To isolate that contribution, the other records are chosen to contribute exact zeros: they are NaN, or are predicted
+/// correctly with a probability of exactly 0 or 1.
 pub(super) fn bits_do_not_depend_on_other_records(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random_records(3, 2.0, 6);
@@ -120,7 +120,8 @@ fn batch_positions() -> impl Iterator<Item = usize> {
         .chain([256, 257, 279, 295])
 }
 
-/// Non-finite features, labels or parameters contribute zeros, are counted, and do not affect other records.
+/// Non-finite features, labels or parameters make a record contribute zeros. Such a record is counted in `non_finite`,
+/// and does not affect other records.
 pub(super) fn non_finite_records_contribute_exact_zeros(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let width = case.inputs;

@@ -5,7 +5,8 @@ use super::fixtures::{cases, distance, norm};
 use crate::batch::{MICROBATCH, Rows};
 use crate::trainer::TrainerError;
 
-/// For batch sizes around a full microbatch, the sum equals that of the individual records, in any order.
+/// For batch sizes around a full microbatch, the batch's gradient sum equals the sum of the records' individual
+/// gradients, for any order of the records.
 pub(super) fn padding_and_order_are_harmless(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random_records(MICROBATCH + 1, 2.0, 20);

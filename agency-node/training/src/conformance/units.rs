@@ -22,7 +22,7 @@ fn random_unit_lengths(count: usize, seed: u64) -> Vec<u32> {
     out
 }
 
-/// The sum of each unit's gradients, one record at a time.
+/// Returns the sum of each unit's gradients, which are computed one record at a time.
 fn unit_gradients(case: &mut Case, records: &Records, lengths: &[u32]) -> Vec<Vec<f64>> {
     let mut next = 0;
     lengths
@@ -127,9 +127,9 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
     }
 }
 
-/// A unit contributes the same alone, at every position, and among any other units. The result is bit-identical if only
-/// one of the unit's records has a nonzero gradient. Otherwise the result may differ by summation order, which the
-/// rounding error bound `unit_float_error` covers.
+/// A unit's contribution is the same alone, at every position, and among any other units. The result is bit-identical
+/// if only one of the unit's records has a nonzero gradient. Otherwise the result may differ by summation order, which
+/// the rounding error bound `unit_float_error` covers.
 pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let nan_records = case.constant_records(MICROBATCH + 40, f32::NAN);

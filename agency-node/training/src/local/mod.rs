@@ -67,8 +67,8 @@ pub struct Correction<'a> {
     pub steps: u32,
 }
 
-/// Trains on the union of the sources from `initial` and returns the parameters. With no records
-/// or no epochs these are the initial ones.
+/// Trains on the records of all sources, starting from the parameters `initial`, and returns the trained parameters.
+/// With no records or no epochs, returns `initial` unchanged.
 ///
 /// # Errors
 /// As [`Trainer::gradient_sum`]; [`TrainerError::NonFinite`] means that the model diverged.
@@ -294,7 +294,7 @@ mod tests {
         );
     }
 
-    /// The correction is added to the mean gradient for exactly the given number of steps, and shifts each in
+    /// The correction is added to the mean gradient for exactly the given number of steps, and shifts each step in
     /// proportion to the learning rate.
     #[test]
     fn a_correction_shifts_every_step_and_fixes_their_number() {

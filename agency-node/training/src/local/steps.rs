@@ -29,7 +29,7 @@ pub(super) struct ShuffledBatches<'a> {
 }
 
 impl<'a> ShuffledBatches<'a> {
-    /// Creates a source of `epochs` passes in batches of `batch_size` records.
+    /// Creates a batch source that makes `epochs` passes over the records, in batches of `batch_size` records.
     pub(super) fn new(
         (sources, norm): (&'a [Source<'a>], &'a Normalisation),
         order: &'a mut [(u32, u32)],
@@ -98,7 +98,8 @@ pub(super) fn gather(
     for_each_source((sources, norm), records, (rows, labels), add);
 }
 
-/// Calls `add` for each run of records from the same source, and overwrites `labels`.
+/// Calls `add` for each run of consecutive records from the same source, and replaces `labels` with the labels of all
+/// of `records`.
 fn for_each_source(
     (sources, norm): (&[Source<'_>], &Normalisation),
     records: &[(u32, u32)],

@@ -31,15 +31,16 @@ impl ClipNorm {
         Ok(Self(norm))
     }
 
-    /// The factor `min(1, C / norm)` for a record whose gradient has this squared L2 norm, with the norm rounded up;
-    /// `None` if `squared_norm` is not finite: the record must then contribute exact zeros.
+    /// The factor `min(1, C / norm)` for a record whose gradient has this squared L2 norm, where C is the clip norm and
+    /// `norm` is rounded up. Returns `None` if `squared_norm` is not finite; the record must then contribute exact
+    /// zeros.
     pub fn factor(self, squared_norm: f64) -> Option<f64> {
         clip_factor(self.0, squared_norm)
     }
 
     /// Returns the clip factor of a unit of several records. `squared_sum` is the squared norm of their summed
     /// gradient, as computed in f64, and `squared_norms` holds each record's squared gradient norm. Returns `None` if
-    /// any is non-finite, in which case the whole unit must contribute exact zeros.
+    /// any of these values is non-finite, in which case the whole unit must contribute exact zeros.
     ///
     /// # Derivation
     /// Let A be the sum of the records' norms, and `gamma_k` the relative error bound of k roundings. The squared norm

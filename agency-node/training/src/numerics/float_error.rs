@@ -14,9 +14,9 @@ use crate::numerics::clipping::MIN_NORM_FRACTION;
 /// Let `x_i` be the exact product of a record's rounded gradient factors (each layer's output gradient and input) and
 /// clip factor. Then `||x_i|| <= C`, because the norm is rounded up by more than its rounding error (see
 /// [`crate::numerics::clipping`]). `x_i` is the same in both batches, because a record's gradient is bitwise
-/// independent of other records. Each coordinate is a sum of at most m = `max_records` terms through at most
-/// `k = MICROBATCH + ceil(m / MICROBATCH) + 4` roundings. In any order, and with or without fused multiply-add, its
-/// error is at most `gamma_k * sum_i |x_i|` with `gamma_k = k u / (1 - k u)` and `u = 2^-53` (Higham, *Accuracy and
+/// independent of other records. Each coordinate is a sum of at most m = `max_records` terms, each of which undergoes
+/// at most `k = MICROBATCH + ceil(m / MICROBATCH) + 4` roundings. In any order, and with or without fused multiply-add,
+/// its error is at most `gamma_k * sum_i |x_i|` with `gamma_k = k u / (1 - k u)` and `u = 2^-53` (Higham, *Accuracy and
 /// Stability of Numerical Algorithms*, section 4.2). In L2 norm that is at most `gamma_k * m * C`. Both sums may have
 /// this error, so `eta = 2 m gamma_k`. The factor m is necessary, because changing one record may change the rounding
 /// of every other (Casacuberta et al. 2022, "Widespread Underestimation of Sensitivity in Differentially Private
@@ -63,8 +63,8 @@ pub fn unit_float_error(max_units: usize, max_records: usize) -> f64 {
 /// terms may cancel, and their norms add up to at most `C / MIN_NORM_FRACTION` (see [`unit_float_error`]). They cancel
 /// within one microbatch, however, and later additions involve only sums of whole units, each of norm at most C. Such a
 /// unit therefore adds an error of at most `gamma_(MICROBATCH / MIN_NORM_FRACTION + K) C`
-/// (`j gamma_k + gamma_l <= gamma_(j k + l)`: Higham, lemma 3.3), or at most half of that for each of its two or more
-/// records. Hence `eta = 2 records gamma_k`, where k is the larger of `GROUP + K` and
+/// (`j gamma_k + gamma_l <= gamma_(j k + l)`: Higham, lemma 3.3), which is at most half as much per record, because the
+/// unit has at least two records. Hence `eta = 2 records gamma_k`, where k is the larger of `GROUP + K` and
 /// `(MICROBATCH / MIN_NORM_FRACTION + K) / 2`.
 ///
 /// The bound grows as the squared record count divided by [`SUM_GROUP_ROWS`], rather than by [`MICROBATCH`]. It is

@@ -30,7 +30,7 @@ pub struct MlpShape {
 }
 
 impl MlpShape {
-    /// The layers of a model from `inputs` features to `outputs` logits.
+    /// Returns the layer shapes of a model with `inputs` features and `outputs` logits.
     pub fn new(model: &ModelSpec, inputs: usize, outputs: usize) -> Self {
         let layout = ParameterLayout::from_model(model, inputs, outputs);
         let layers = layout.tensors().chunks_exact(2).map(|pair| LinearShape {

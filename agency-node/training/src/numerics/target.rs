@@ -2,10 +2,10 @@
 //! the prediction.
 //!
 //! Labels come from [`Dataset::training_targets`](tributary_data::Dataset::training_targets): 1 or 0, a class index, or
-//! a number or count in the units of [`LabelScale`](tributary_job::LabelScale), where an output of 0 is the mean. All
-//! losses have a common scale: an error of one standard deviation has gradient 1/4, and the curvature is at most 1/4
-//! (as for the logistic loss) except for counts. Clip norms and learning rates therefore mean the same for every label
-//! type.
+//! a number or count in the units of [`LabelScale`](tributary_job::LabelScale), in which a model output of 0 predicts
+//! the mean label. All losses have a common scale: an error of one standard deviation has gradient 1/4, and the
+//! curvature is at most 1/4 (as for the logistic loss) except for counts. Clip norms and learning rates therefore mean
+//! the same for every label type.
 //!
 //! Each record's results depend on that record alone. This module is independent of models and datasets.
 
@@ -81,9 +81,9 @@ impl Target {
     }
 
     /// Bounds each gradient's L2 norm by 1 (`sqrt 2` for multiclass) for any label, for use in unclipped sums.
-    /// Classification is unaffected. Other gradients saturate as in the Huber loss (Huber 1964, "Robust estimation of a
-    /// location parameter"): at a residual of one standard deviation for a continuous target, of one label unit (at
-    /// least 4 times the mean) for a count, and of one event for survival.
+    /// Classification is unaffected. The gradients of other label types saturate as in the Huber loss (Huber 1964,
+    /// "Robust estimation of a location parameter"): at a residual of one standard deviation for a continuous target,
+    /// of one label unit (at least 4 times the mean) for a count, and of one event for survival.
     #[must_use]
     pub fn bounded(self) -> Self {
         Self { bounded: true, ..self }
@@ -123,9 +123,9 @@ impl Target {
     }
 
     /// Computes a classification [`Target::gradient`], divided by the largest norm that any label could give it at
-    /// these outputs. Its norm is at most 1, and can reach 1 however uncertain the model is. The divisor does not
-    /// depend on the label, so, unlike with clipping, the expected gradient is still 0 at the true probabilities. Other
-    /// label types get the ordinary gradient.
+    /// these outputs. The result's norm is at most 1, and can reach 1 however uncertain the model is. The divisor does
+    /// not depend on the label, so, unlike with clipping, the expected gradient is still 0 at the true probabilities.
+    /// Other label types get the ordinary gradient.
     pub fn normalised_gradient(&self, outputs: &mut [f32], label: &[f32]) {
         let Some(observed) = label.first() else { return };
         match (self.kind, &mut *outputs) {

@@ -169,7 +169,7 @@ impl Descent {
     }
 }
 
-/// Adds the gradients of some records, times a factor, to a layer.
+/// Adds the gradients of some records, multiplied by a factor, to a layer's parameters.
 struct UpdateLayer<'a> {
     layer: &'a mut Layer,
     /// The first layer's weights and inputs, on the sparse path.

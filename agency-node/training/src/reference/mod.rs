@@ -3,7 +3,8 @@
 //! It defines what other trainers must compute, and trains every fully connected network at nodes and in simulations.
 //! The forward and backward passes run in f32, and the sums over records in f64. A record's result is bitwise
 //! independent of its position in the batch and of the other records. Results do not depend on the thread count either:
-//! threads split the microbatches to compute gradients, and split the coordinates to sum the gradients.
+//! each thread computes the gradients of whole microbatches, and then sums the gradients for its own range of
+//! coordinates.
 
 mod descent;
 mod images;
@@ -97,7 +98,7 @@ impl ReferenceTrainer {
         Self { threads, ..self }
     }
 
-    /// Bytes that each thread takes for its microbatch.
+    /// Returns the memory, in bytes, that each thread needs for its microbatch.
     pub fn bytes_per_thread(&self) -> u64 {
         Pass::bytes(&self.shape, MICROBATCH) as u64
     }

@@ -19,12 +19,13 @@ pub(super) struct Layer {
     pub(super) forward: Panels<f32>,
     /// b as one row.
     pub(super) bias: Panels<f32>,
-    /// W, `[outputs, inputs]`, if gradients are propagated to an earlier layer.
+    /// The weight matrix for the backward pass, `[outputs, inputs]`. It is present only if gradients are propagated to
+    /// an earlier layer.
     pub(super) backward: Option<Panels<f32>>,
 }
 
 impl Layer {
-    /// Overwrites the weights in place from `[outputs, inputs]`.
+    /// Overwrites the weights in place with a matrix of the shape `[outputs, inputs]`.
     pub(super) fn fill(&mut self, weight: &[f32]) {
         self.forward.fill_transposed(weight);
         if let Some(backward) = &mut self.backward {

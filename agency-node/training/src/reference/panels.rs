@@ -104,9 +104,9 @@ impl<T: Copy + Default> Panels<T> {
         }
     }
 
-    /// Overwrites everything with the transpose of `values`, which has `width` rows.
+    /// Overwrites the whole matrix with the transpose of `values`. `values` has the shape `[width, rows]`.
     pub(super) fn fill_transposed(&mut self, values: &[T]) {
-        /// Rows that stay in the cache while the columns of a panel are written.
+        /// Number of rows that stay in the CPU cache while the columns of a panel are written.
         const BLOCK: usize = 64;
         let rows = self.rows.max(1);
         for (panel, values) in self.panels_mut().zip(values.chunks(LANES * rows)) {
@@ -122,7 +122,7 @@ impl<T: Copy + Default> Panels<T> {
 
     /// Copies the transpose, which has `width` rows, into `out`.
     pub(super) fn read_transposed(&self, out: &mut [T]) {
-        /// Rows of a panel that stay in the cache while their columns are read.
+        /// Number of rows of a panel that stay in the CPU cache while their columns are read.
         const BLOCK: usize = 64;
         let rows = self.rows.max(1);
         for (panel, out) in self.panels().zip(out.chunks_mut(LANES * rows)) {

@@ -17,8 +17,8 @@ const MAX_RETAINED_BYTES: usize = 1 << 22;
 pub(super) struct ScratchBuffers(Vec<Pass>);
 
 impl ScratchBuffers {
-    /// Returns how many microbatches of `rows` records a thread computes before they are summed. It is as many as fit
-    /// in `MAX_RETAINED_BYTES`, and at least one, so that threads synchronise less often.
+    /// Returns how many microbatches of `rows` records a thread computes before they are summed. So that threads
+    /// synchronise less often, this is as many as fit in `MAX_RETAINED_BYTES`. It is at least one.
     pub(super) fn microbatches_per_thread(shape: &MlpShape, rows: usize) -> usize {
         (MAX_RETAINED_BYTES / Pass::bytes(shape, rows)).max(1)
     }
@@ -31,7 +31,7 @@ impl ScratchBuffers {
         &mut self.0[..count]
     }
 
-    /// Frees the buffers if they are too large to retain.
+    /// Frees the buffers if they are too large to retain (see `MAX_RETAINED_BYTES`).
     pub(super) fn free_if_large(&mut self, shape: &MlpShape) {
         let rows = self.0.first().map_or(0, Pass::capacity);
         if Pass::bytes(shape, rows) > MAX_RETAINED_BYTES {

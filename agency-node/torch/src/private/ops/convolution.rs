@@ -49,8 +49,8 @@ pub(crate) fn forward(
     Ok(output.f_reshape(size.collect::<Vec<_>>())?)
 }
 
-/// Returns the factored gradients of the weight and of the bias, each only if its flag is true. `gradient` is the
-/// output gradient, and `kernel` is the weight's shape.
+/// Returns the factored gradients of the weight and of the bias, each only if its flag (`weight` or `bias`) is true.
+/// `gradient` is the output gradient, and `kernel` is the weight's shape.
 pub(crate) fn gradient_forms(
     (input, gradient): (&Tensor, &Tensor),
     kernel: &[i64],
@@ -64,7 +64,7 @@ pub(crate) fn gradient_forms(
         return Ok((None, bias));
     }
     // The weight's first dimension indexes the channels of `pointwise`, and its other dimensions index a window of
-    // `windowed`. These are the output gradient and the input; a transposed convolution swaps them.
+    // `windowed`. `pointwise` is the output gradient and `windowed` is the input; a transposed convolution swaps them.
     let (pointwise, windowed) = match convolution.transposed {
         None => (gradient, input),
         Some(_) => (input, gradient),

@@ -42,7 +42,8 @@ const ONEDNN_BATCH: i64 = 16;
 
 /// Reshapes rows into images, so that a 1x1 convolution computes the matrix product. This is faster on AMD processors,
 /// where oneDNN's convolution uses 512-bit instructions and MKL's product does not. On Intel processors, MKL is faster.
-/// Returns `None` unless the input is f32, is on the CPU and divides evenly into `ONEDNN_BATCH` images.
+/// Returns `None` unless the input is f32 and on the CPU, and its number of rows is a positive multiple of
+/// `ONEDNN_BATCH`.
 fn as_images(input: &Tensor, weight: &Tensor) -> Result<Option<Tensor>, PerSampleError> {
     let (size, kind) = (input.size(), input.kind());
     let width = size.last().copied().unwrap_or(0).max(1);
@@ -85,7 +86,7 @@ static ONEDNN_IS_FASTER: LazyLock<bool> = LazyLock::new(|| {
 static ONEDNN_IS_FASTER: LazyLock<bool> = LazyLock::new(|| false);
 
 /// Returns, for each row of the batch, the gradients of the weight and the bias in factored form, each only if its flag
-/// is set.
+/// (`weight` or `bias`) is true.
 pub(crate) fn gradient_forms(
     input: &Tensor,
     gradient: &Tensor,

@@ -13,7 +13,7 @@ pub(super) struct Block {
     norms: [Norm; 2],
     /// The query, key and value projections: one fused layer, or three separate ones.
     attention: Vec<Linear>,
-    /// Normalisations of queries and keys, head by head.
+    /// The normalisation layers of the queries and of the keys, applied to each attention head separately.
     head_norms: Option<[Norm; 2]>,
     output: Linear,
     gate: Option<Linear>,

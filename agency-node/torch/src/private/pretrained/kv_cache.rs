@@ -17,8 +17,8 @@ pub(super) struct KvCache {
 }
 
 impl KvCache {
-    /// Keeps the cache if `text` extends it by one token and the adapters are unchanged. Otherwise returns an empty
-    /// cache.
+    /// Keeps the cache if `text` is the cached text plus one token and the adapters are unchanged. Otherwise returns an
+    /// empty cache.
     pub(super) fn reuse_for(
         self,
         text: &[i64],

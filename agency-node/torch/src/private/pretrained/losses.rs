@@ -70,8 +70,8 @@ impl PretrainedDecoder {
         Ok(out)
     }
 
-    /// `positions` selects rows of the hidden states `value`, `[N, width]`. For each, returns the cross-entropy and
-    /// whether the target is the most probable token.
+    /// Returns the cross-entropy, and whether the target is the most probable token, for each row of the hidden states
+    /// `value`, `[N, width]`, that `positions` selects.
     fn losses_at(
         &self,
         tape: &Tape<'_>,

@@ -206,8 +206,8 @@ impl PretrainedDecoder {
         Ok(value)
     }
 
-    /// Returns the hidden state of one text's last position, `[1, width]`. If the text extends the previous one by a
-    /// token, only that token is processed.
+    /// Returns the hidden state of one text's last position, `[1, width]`. If the text is the previous call's text plus
+    /// one token, only that token is processed.
     ///
     /// # Errors
     /// As [`hidden_states`](Self::hidden_states).

@@ -19,7 +19,7 @@ const OPTIONS: EncoderOptions = EncoderOptions {
     hidden: 12,
 };
 
-/// An encoder with a head on the mean over a text's tokens.
+/// An encoder with a classification head, whose input is the mean of the encoder's outputs over a text's tokens.
 struct Classifier {
     encoder: Encoder,
     head: Linear,

@@ -92,7 +92,8 @@ fn lora_adapters_match_the_naive_loop() {
         let mut second = Linear::new(&mut p, "second", 8, 7, true).unwrap();
         first.adapt(&mut p, "first", 2, 4.0).unwrap();
         second.adapt(&mut p, "second", 3, 3.0).unwrap();
-        // The LoRA matrix B starts at zero. Give it values, because the matrix A would otherwise have no gradient.
+        // The LoRA matrix B starts at zero. Give it nonzero values, because the matrix A would otherwise have no
+        // gradient.
         for b in [first.lora.as_ref().unwrap().b, second.lora.as_ref().unwrap().b] {
             let size = p.value(b).unwrap().size();
             p.set(b, &values(&size, 9, kind)).unwrap();
@@ -116,8 +117,8 @@ fn frozen_parameters_have_no_gradient_and_frozen_lower_layers_are_not_tracked() 
     p.freeze(second.bias.unwrap());
     let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
         let value = first.forward(t, &x[0])?.tanh();
-        // The frozen layer's output needs no gradient. Only the naive loop's tape is exempt; it has one autograd leaf,
-        // the second layer's weight.
+        // The frozen layer's output needs no gradient. The assertion exempts only the naive loop's tape, which is
+        // recognised by its single autograd leaf, the second layer's weight.
         assert!(!value.requires_grad() || t.leaves().len() == 1);
         Ok(sine_loss(&second.forward(t, &value)?))
     });

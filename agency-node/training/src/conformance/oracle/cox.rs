@@ -31,9 +31,9 @@ impl Cox {
     }
 }
 
-/// Returns the negative log-likelihood of surviving until the observed time and, if it occurred, of the event. Each
-/// hazard is a rate per whole interval, whatever the interval's length. `label` is the observed time in the unit of
-/// `ends`, positive for an event and negative if censored.
+/// Returns the negative log-likelihood of surviving until the observed time and, unless the record is censored, of
+/// having the event at that time. Each hazard is a rate per whole interval, whatever the interval's length. `label` is
+/// the observed time in the unit of `ends`, positive for an event and negative if censored.
 pub(super) fn loss(ends: &[f64], log_hazards: &[f64], label: f32) -> f64 {
     let (time, event) = (f64::from(label.abs()), label > 0.0);
     let (mut loss, mut start) = (0.0, 0.0);

@@ -27,7 +27,7 @@ impl Network {
         &self.graph.intervals
     }
 
-    /// Returns the target values, if the network predicts values of the row itself.
+    /// Returns the target values, if the network predicts values of its input row instead of a label.
     pub(super) fn targets<'a>(&self, row: &'a [f32]) -> Option<&'a [f32]> {
         Some(match self.graph.target? {
             Target::Inputs => row,

@@ -23,7 +23,7 @@ pub(super) enum OracleModel {
 }
 
 impl OracleModel {
-    /// The model from `inputs` features to `outputs` logits.
+    /// Creates the oracle of a model with `inputs` features and `outputs` logits.
     pub(super) fn new(
         model: &ModelSpec,
         inputs: usize,

@@ -42,7 +42,7 @@ struct BlockPass {
     patches: Panels<f32>,
     /// The convolution's output, `[positions, filters]`.
     convolved: Panels<f32>,
-    /// For each pooled pixel and filter the position of the largest value, or [`NO_POSITION`].
+    /// For each pooling window and filter, the position of the window's largest value, or [`NO_POSITION`].
     argmax: Vec<[u32; LANES]>,
 }
 
@@ -206,7 +206,8 @@ impl Block {
         }
     }
 
-    /// Unfolds one patch element at a time over all positions, which is faster than copying short lines.
+    /// Unfolds one patch element at a time over all positions, which is faster than copying short segments of image
+    /// rows.
     #[inline(always)]
     fn unfold_elements(&self, image: &[f32], out: &mut Panels<f32>) {
         let PatchLines { length, stride, .. } = self.lines();

@@ -12,7 +12,8 @@ pub(super) struct Head {
     qkv: [Panels<f32>; 3],
     /// Attention weights, `[tokens, tokens]`.
     weights: Panels<f32>,
-    /// Buffers: the transpose of keys or values, the head's output, and gradients.
+    /// Scratch buffers for the transposed keys or values (`transposed`), the head's output (`output`), and the
+    /// gradients of the attention scores (`score_gradients`).
     transposed: Panels<f32>,
     output: Panels<f32>,
     score_gradients: Panels<f32>,

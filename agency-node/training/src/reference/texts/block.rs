@@ -22,7 +22,7 @@ pub(super) struct BlockPass {
     /// The block's input and output.
     pub(super) input: Panels<f32>,
     pub(super) output: Panels<f32>,
-    /// Queries, keys and values; after the backward pass the gradients with respect to them.
+    /// The queries, keys and values. The backward pass overwrites them with their gradients.
     projections: [Panels<f32>; 3],
     heads: Vec<Head>,
     /// The inputs of the attention output projection (`attended`) and of the two feed-forward layers (`middle`,
@@ -86,7 +86,8 @@ impl BlockPass {
         needs_input_gradient: bool,
         out: &mut [Panels<f32>],
     ) {
-        // Backpropagates through one linear layer and its adapter. The input gradient is computed only on request.
+        // Backpropagates through one linear layer and its adapter. The input gradient is computed only if
+        // `input_gradient` is given.
         let mut backward_layer =
             |index: usize,
              [input, output_gradient]: [&Panels<f32>; 2],
