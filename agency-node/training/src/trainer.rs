@@ -51,8 +51,8 @@ pub trait Trainer: Send {
     /// Number of parameters.
     fn dimension(&self) -> usize;
 
-    /// Length of a sum over records. It equals the number of parameters unless rounds sum something other than
-    /// gradients.
+    /// Number of values in the vector that a sum over records returns. It equals the number of parameters unless rounds
+    /// sum something other than gradients.
     fn sum_len(&self) -> usize {
         self.dimension()
     }
@@ -83,7 +83,7 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
-    /// Sets whether calls add records to the cache, which is the default. Reads are always enabled.
+    /// Sets whether calls add records to the cache. By default they do. Reads are always enabled.
     fn allow_cache_writes(&mut self, _allowed: bool) {}
 
     /// Whether [`Trainer::table_sum`] and [`Trainer::table_counts`] are supported.
@@ -125,8 +125,8 @@ pub trait Trainer: Send {
     /// privacy mode `none` use it.
     ///
     /// # Errors
-    /// As [`Trainer::clipped_gradient_sum`], and [`TrainerError::NonFinite`] if any record has a
-    /// gradient that is not finite: without clipping that is a diverged model, not a bad record.
+    /// As [`Trainer::clipped_gradient_sum`], and [`TrainerError::NonFinite`] if any record has a gradient that is not
+    /// finite: without clipping, such a gradient indicates a diverged model, not an invalid record.
     fn gradient_sum(
         &mut self,
         parameters: &[f32],
@@ -306,8 +306,8 @@ pub trait Batches {
 /// Losses of a survival model, summed over records.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct EventLosses {
-    /// Sum of the negative log-likelihoods in nats, with time measured in intervals. It is non-finite if a parameter or
-    /// label is.
+    /// Sum of the negative log-likelihoods in nats, with each time interval counted as one unit of time. The sum is
+    /// non-finite if any parameter or label is non-finite.
     pub nats: f64,
     /// Number of records whose outcome at the end of the last interval is known.
     pub known_outcomes: u64,
@@ -365,7 +365,7 @@ pub enum TrainerError {
         /// Width of the rows.
         found: usize,
     },
-    /// A buffer of features is not a whole number of rows.
+    /// The length of a feature buffer is not a multiple of the row width.
     #[error("trainer: {values} feature values are not a whole number of rows of width {width}")]
     RaggedRows {
         /// Values in the buffer.

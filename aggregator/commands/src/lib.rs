@@ -41,7 +41,7 @@ pub fn run(matches: &ArgMatches, serve: Serve) -> ExitCode {
 }
 
 /// The server of a Tributary federation. It enrols agencies and runs jobs with secure aggregation, so it can unmask
-/// only the sum over the surviving agencies.
+/// only the sum of the participating agencies' contributions.
 #[derive(Debug, Parser)]
 #[command(
     name = "aggregator",
@@ -86,7 +86,8 @@ enum Command {
     Serve(DataDirArg),
     /// Check that the service can start with its configuration, keys, files and ports.
     CheckConfig(DataDirArg),
-    /// Show the service's state, the connected agencies and the jobs. Exit code 1 if the service is not running.
+    /// Show the service's state, the connected agencies and the jobs. Exit code 1 if the service is not running or
+    /// cannot write to its storage.
     Status {
         #[command(flatten)]
         dir: DataDirArg,
@@ -94,11 +95,13 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// List setup problems, each with the command that fixes it. Exit code 1 while any of them prevents work.
+    /// List setup problems, each with the command that fixes it. Exit code 1 if any problem is found. Notes do not
+    /// affect the exit code.
     Doctor(administration::doctor::Doctor),
     /// Write invitation files for several agencies and users at once.
     ///
-    /// Enrolled agencies and unexpired invitation files are skipped, so the command can be repeated.
+    /// Agencies that are already enrolled are skipped, and unexpired invitation files are kept, so the command can be
+    /// repeated.
     Invite(members::invite::Invite),
     /// List the agencies' public keys. The last line is the roster's fingerprint, with which an agency pins all of the
     /// keys.
@@ -128,7 +131,7 @@ enum Command {
     Job(WithTarget<research::job::JobCommand>),
     /// Export models, alone or as signed releases.
     Model(WithTarget<research::model::Model>),
-    /// Show a model's fairness metrics by group, and write a job that reduces the differences.
+    /// Show a model's fairness metrics by group, and write a job file that reduces the differences between groups.
     Fairness(WithTarget<research::fairness::FairnessCommand>),
     /// Show the provenance of a model or query result: its datasets, their terms of use and their approvals.
     Lineage(research::lineage::LineageArgs),
@@ -143,7 +146,8 @@ enum Command {
     /// Run an SQL query over a dataset at several agencies.
     ///
     /// Each agency aggregates its own rows. Only the sum over all agencies is unmasked, with noise that limits what it
-    /// reveals about any row. Each estimate has a 95 % interval. Repeating an earlier query costs no privacy budget.
+    /// reveals about any row. Each estimate has a 95 % confidence interval. Repeating an earlier query costs no privacy
+    /// budget.
     #[command(after_help = research::query::EXAMPLES)]
     Query(research::query::Query),
     /// Fit a regression with standard errors: linear, logistic, Poisson or Cox.
@@ -168,7 +172,7 @@ enum Command {
     /// Back up the aggregator's state while the service runs, or restore a backup.
     #[command(subcommand)]
     Backup(administration::backup::Backup),
-    /// Move the state to another database or object store, or check its objects.
+    /// Move the aggregator's state to another database or object store, or verify the stored models and sums.
     #[command(subcommand)]
     Store(administration::store::StoreCommand),
     /// Print the settings of a configuration or job file, with defaults and descriptions, as Markdown.

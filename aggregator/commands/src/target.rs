@@ -35,8 +35,8 @@ struct TargetOptions {
     /// Use the local aggregator with this data directory, made by `aggregator init`.
     #[arg(long, env = "TRIBUTARY_AGGREGATOR_DIR", value_name = "DIR", global = true, help_heading = HEADING)]
     data_dir: Option<PathBuf>,
-    /// Use a remote aggregator with this identity folder, made by `aggregator connect`. An identity takes precedence
-    /// over a data directory, unless only the data directory is given on the command line.
+    /// Use a remote aggregator with this identity folder, made by `aggregator connect`. If a data directory is set too,
+    /// the identity is used, unless the identity comes from the environment and --data-dir is on the command line.
     #[arg(long, env = "TRIBUTARY_IDENTITY", value_name = "DIR", global = true, help_heading = HEADING)]
     identity: Option<PathBuf>,
 }

@@ -1,5 +1,5 @@
 //! The aggregator's audit log of enrolments, revocations, submissions, exports and other actions. It is hash-chained
-//! and signed with the key that agencies pin. Rounds are logged in each job log instead.
+//! and signed with the key that agencies pin. Rounds are not logged here, but in each job's log.
 //!
 //! An event is appended after its action, so a crash between the two leaves an action without an event, although the
 //! action's effect is in the database. Asynchronous events, such as the end of a job, are detected in the database and
@@ -75,7 +75,8 @@ pub enum AuditEvent {
         /// The reason shown to the user.
         reason: String,
     },
-    /// The provider no longer grants a user's role, so that user's certificates and sessions for the role have ended.
+    /// The sign-in provider no longer grants a user's role, so that user's certificates and sessions for the role have
+    /// ended.
     RoleEnded {
         /// Role and name.
         member: String,
@@ -92,7 +93,7 @@ pub enum AuditEvent {
         /// The machine that the command claims to run on.
         machine: String,
     },
-    /// A revoked user may sign in through the provider again.
+    /// A revoked user may sign in through the OpenID Connect provider again.
     Admitted {
         /// Role and name.
         member: String,
@@ -288,7 +289,7 @@ pub enum AuditEvent {
         /// For an incremental backup, the backup file that it builds on.
         #[serde(skip_serializing_if = "Option::is_none")]
         base: Option<String>,
-        /// The jobs whose objects are incomplete in the backup.
+        /// The jobs for which the backup lacks some objects (models or sums).
         #[serde(skip_serializing_if = "Vec::is_empty")]
         incomplete: Vec<String>,
     },

@@ -1,6 +1,7 @@
 //! A fork-join helper on scoped threads.
 
-/// Runs `work` on each piece in its own thread, the first in the calling thread, and waits for all.
+/// Runs `work` on each piece in parallel, and waits until all pieces are done. The first piece runs in the calling
+/// thread, and each other piece in a new thread.
 pub(super) fn run_in_parallel<T: Send>(
     pieces: impl IntoIterator<Item = T>,
     work: impl Fn(T) + Sync,

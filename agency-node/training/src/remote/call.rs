@@ -15,8 +15,8 @@ use crate::cache::CacheStatus;
 use crate::compute::Compute;
 use crate::trainer::TrainerError;
 
-/// The protocol version, which changes with every incompatible change. Both ends are installed together, and a mismatch
-/// is refused.
+/// The protocol version, which changes with every incompatible change. The caller and the trainer program are installed
+/// together, and a version mismatch is an error.
 pub(super) const VERSION: u32 = 4;
 
 /// The first frame that a trainer process receives.
@@ -30,7 +30,7 @@ pub(super) struct Start {
     /// The sandbox restrictions for the transformers trainer.
     #[serde(default)]
     pub(super) confinement: Confinement,
-    /// Which of the visible GPUs the transformers trainer uses.
+    /// The index, among the visible GPUs, of the GPU that the transformers trainer uses.
     #[serde(default)]
     pub(super) gpu: usize,
 }

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(target_os = "linux")]
 mod calls {
-    /// System calls that fail with "not permitted": those that reach other programs, machines or processes' memory, and those
-    /// that would get around the other restrictions.
+    /// System calls that fail with "not permitted": those that give access to other programs, to other machines or to
+    /// the memory of other processes, and those that would bypass the other restrictions.
     pub(super) const REFUSED: [libc::c_long; 61] = [
         libc::SYS_socket,
         // One socket of a datagram `socketpair` could be used to send to any Unix socket in the file system.
@@ -139,7 +139,7 @@ const GPU_READABLE: [&str; 9] = [
 pub struct Confinement {
     /// Numbers of the system calls that are refused.
     pub refused_calls: Vec<i64>,
-    /// Numbers of the system calls that may only be aimed at the process itself.
+    /// Numbers of the system calls that are allowed only if their process ID argument is the calling process.
     pub own_calls: Vec<i64>,
     /// System files and folders that a program may read so that it can still load libraries inside the sandbox.
     pub readable: Vec<PathBuf>,

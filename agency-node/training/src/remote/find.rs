@@ -29,7 +29,7 @@ const INSTALL_ADVICE: &str = "install PyTorch 2.13 in tributary-trainer's Python
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Libtorch {
     pub(super) folder: PathBuf,
-    /// The CUDA library, if this machine has a CUDA device.
+    /// The path of libtorch's CUDA library, if this machine has a CUDA device.
     pub(super) cuda: Option<PathBuf>,
 }
 
@@ -51,8 +51,8 @@ pub(super) fn program(configured: Option<&Path>) -> Result<PathBuf, String> {
     })
 }
 
-/// Locates the transformers trainer: at `configured`, at `TRIBUTARY_TRANSFORMERS_TRAINER`, or next to the current
-/// executable.
+/// Locates the transformers trainer: at `configured` if given, else at the path in `TRIBUTARY_TRANSFORMERS_TRAINER` if
+/// set, else next to the current executable.
 ///
 /// # Errors
 /// The program is missing. The message gives the searched location and how to install it.

@@ -28,7 +28,8 @@ const INHERITED_VARIABLES: [&str; 6] =
 /// Number of failed calls after which all further calls are refused.
 const MAX_FAILED_CALLS: u32 = 2;
 
-/// Number of successful calls that resets the failure count. It exceeds the number of calls in one attempt of a round.
+/// The failure count is reset after more than this many consecutive successful calls. This value exceeds the number of
+/// calls in one attempt of a round.
 const FAILURE_RESET_CALLS: u32 = 1000;
 
 /// Time limit for the program to load libtorch and run its warm-up step.
@@ -210,7 +211,7 @@ impl ProcessPool {
         state.connection.as_ref().and_then(|connection| connection.child.as_ref()).map(Child::id)
     }
 
-    /// Locks an idle process, or waits for the first one if all are busy.
+    /// Locks an idle process, or waits for the pool's first process (`self.first`) if all are busy.
     fn lock_idle(&self) -> MutexGuard<'_, State> {
         let all = std::iter::once(&self.first).chain(&self.others);
         let free = all.filter_map(|state| match state.try_lock() {

@@ -19,7 +19,8 @@ pub fn auc(scores: &[f32], labels: &[f32]) -> Option<f64> {
     if positives == 0 || negatives == 0 {
         return None;
     }
-    // Twice U, in integers: each positive counts 2 per negative below it and 1 per tied one.
+    // Twice U, in integers: each positive record adds 2 per negative record with a lower score, and 1 per negative
+    // record with the same score.
     let (mut twice_u, mut negatives_below) = (0u128, 0u64);
     for tied in pairs.chunk_by(|a, b| a.0 == b.0) {
         let tied_positives = tied.iter().filter(|(_, y)| *y).count() as u64;

@@ -25,9 +25,10 @@ const UNITS_PER_GROUP: usize = 4096;
 /// `units` lists each unit's row indices, and `bins` is the binning scheme with the number of bins.
 ///
 /// The more similar a unit's predictions are, the larger its vector's norm, and the more clipping reduces its weight.
-/// With `average_per_unit`, a unit contributes the mean of its records, which is never clipped, so all units have equal
-/// weight. Both sums get the same noise, but the sum of means is only a quarter to a half as large as the sum of
-/// clipped vectors, so averaging is better only with very many held-out units (a test below compares the errors).
+/// With `average_per_unit`, a unit contributes the mean of its records' vectors, which is never clipped, so all units
+/// have equal weight. Both sums get the same noise, but the sum of means is only a quarter to a half as large as the
+/// sum of clipped vectors, so averaging is better only with very many held-out units (a test below compares the
+/// errors).
 ///
 /// A record contributes zeros if its prediction is not finite or its label is not a class.
 ///
@@ -154,9 +155,9 @@ fn record_adder<const N: usize>(records: Vec<[f64; N]>) -> impl Fn(usize, &mut [
     }
 }
 
-/// Returns a window's incorrectly predicted tokens, correct tokens and loss, as fractions of a window with
-/// `full_window_tokens` target tokens. The mean loss per token is capped at [`LOSS_CAP`]. The norm is at most
-/// [`RECORD_NORM`].
+/// Returns `[incorrectly predicted tokens, correctly predicted tokens, loss / LOSS_CAP]` for a window, each divided by
+/// `full_window_tokens`, the number of target tokens in a full window. The mean loss per token is capped at
+/// [`LOSS_CAP`]. The norm is at most [`RECORD_NORM`].
 fn window_contribution(window: &TokenLosses, full_window_tokens: usize) -> [f64; TOKENS_LEN] {
     if !window.nats.is_finite() {
         return [0.0; TOKENS_LEN];
@@ -179,9 +180,9 @@ fn add_record(row: &[f32], label: f32, bins: (Bins, usize), out: &mut [f64]) {
     }
 }
 
-/// Returns the index of a record's bin count, and its loss divided by [`LOSS_CAP`]. The second half of the counts is
-/// for positive records or, for a multiclass model, for correct predictions. Returns `None` for an invalid prediction
-/// or label.
+/// Returns the index of the count that a record increments, and the record's loss divided by [`LOSS_CAP`]. The second
+/// half of the counts is for positive records or, for a multiclass model, for correct predictions. Returns `None` for
+/// an invalid prediction or label.
 fn coordinate_and_loss(
     row: &[f32],
     label: f32,

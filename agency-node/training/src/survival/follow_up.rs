@@ -17,7 +17,7 @@ pub struct Intervals {
 pub struct FollowUp {
     /// Number of fully observed intervals.
     pub full_intervals: usize,
-    /// Observed fraction of the next interval, in `[0, 1]`.
+    /// Observed fraction of the interval that follows the fully observed ones, in `[0, 1]`.
     pub partial_fraction: f64,
     /// Index of the interval in which the record's event occurred, or `None` if the record is censored.
     pub event: Option<usize>,
@@ -26,7 +26,7 @@ pub struct FollowUp {
 }
 
 impl Intervals {
-    /// Creates intervals from their ends. Returns `None` unless the ends are positive and strictly increasing.
+    /// Creates intervals from their end times. Returns `None` unless the ends are positive and strictly increasing.
     pub fn new(ends: &[f64]) -> Option<Self> {
         // Round the ends to f32, like the durations, so that a duration equal to an interval's end falls into that
         // interval.

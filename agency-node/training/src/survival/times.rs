@@ -16,7 +16,7 @@ const MIN_EXPECTED_EVENTS: f64 = 1e-6;
 pub(crate) struct SurvivalTimes(Intervals);
 
 impl SurvivalTimes {
-    /// Creates the intervals from their ends. Returns `None` for jobs without a survival target, which have no
+    /// Creates the intervals from their end times. Returns `None` for jobs without a survival target, which have no
     /// intervals.
     pub(crate) fn new(ends: &[f64]) -> Option<Self> {
         Intervals::new(ends).map(Self)

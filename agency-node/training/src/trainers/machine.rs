@@ -36,7 +36,7 @@ pub struct Machine {
 }
 
 impl Default for Machine {
-    /// One thread of the CPU, with the libtorch trainer.
+    /// Returns the settings of a machine that trains on one CPU thread and has the libtorch trainer installed.
     fn default() -> Self {
         let (kind, compute) = (TrainerKind::Auto, Compute::default());
         Self { kind, compute, has_libtorch: true, has_transformers: false, processes: None }

@@ -28,14 +28,15 @@ use tributary_data::assets::Assets;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum TrainerKind {
-    /// Use the trainer that the model needs.
+    /// Select the trainer for each model automatically: a built-in trainer, the libtorch trainer or the transformers
+    /// trainer.
     #[default]
     #[serde(alias = "torch")]
     Auto,
     /// Use only the built-in trainers. Models that need libtorch are refused.
     Reference,
-    /// As `auto`, but the transformers trainer fine-tunes every pretrained language model for which the policy allows
-    /// it.
+    /// As `auto`, but the transformers trainer fine-tunes every pretrained language model whose model type the policy
+    /// allows for that trainer.
     Transformers,
 }
 

@@ -168,8 +168,8 @@ impl<'a> Selection<'a> {
     }
 }
 
-/// Sets `bit` in the leaf of every record whose bin goes right. A threshold split sends one run of consecutive bins
-/// right, which a vectorised comparison tests many times as fast as a lookup table.
+/// Sets `bit` in the leaf index of every record whose bin takes the split's right branch. A threshold split sends one
+/// run of consecutive bins right, which a vectorised comparison tests many times as fast as a lookup table.
 fn mark_right(bin_indices: &[u8], goes_right: &[bool], bit: u16, leaves: &mut [u16]) {
     // Each run of right-going bins is stored as (first bin, length - 1).
     let (mut runs, mut start) = (Vec::new(), 0);

@@ -14,8 +14,8 @@ use crate::numerics::target::Target;
 use crate::selected_units::SelectedUnits;
 use crate::trainer::ClippedSum;
 
-/// The fixed-point representation of 1. A privacy unit adds at most [`MAX_CONTRIBUTION`] to a value, so 2^26 units
-/// cannot overflow.
+/// The fixed-point representation of 1. A privacy unit adds at most [`MAX_CONTRIBUTION`] to a value, so a sum over 2^26
+/// units cannot overflow.
 pub(super) const FIXED_POINT_SCALE: f64 = (1u64 << 28) as f64;
 
 /// A unit's maximum contribution to one value of the sum. A unit has at most 256 records, so each of them can

@@ -98,8 +98,7 @@ impl Archive {
         Ok(())
     }
 
-    /// Returns the selected jobs, newest first, so that a job that starts from another job's model is archived before
-    /// that job.
+    /// Returns the selected jobs, newest first, so that each job is archived before the job whose model it continues.
     async fn select(&self, store: &Store) -> anyhow::Result<Vec<String>> {
         let mut requested_ids = BTreeSet::new();
         for name in &self.jobs {

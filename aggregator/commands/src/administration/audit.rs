@@ -12,7 +12,7 @@ use tributary_secagg::VerifyingKey;
 
 use crate::DataDirArg;
 
-/// Export or verify the aggregator's audit log. Rounds are logged in each job's evidence instead.
+/// Export or verify the aggregator's audit log. The audit log does not list rounds; each job's log does.
 #[derive(Debug, Subcommand)]
 pub enum Audit {
     /// Print the hash-chained audit log as JSON lines.
@@ -22,7 +22,7 @@ pub enum Audit {
     },
     /// Verify the hash chain and signatures of the audit log, or of an export of it.
     Verify {
-        /// The data directory. Optional if a file and --key are given.
+        /// The data directory. Optional if both AUDIT.jsonl and --key are given.
         #[arg(
             long,
             env = "TRIBUTARY_AGGREGATOR_DIR",
@@ -30,19 +30,19 @@ pub enum Audit {
             required_unless_present = "key"
         )]
         data_dir: Option<PathBuf>,
-        /// Verify this export instead of the stored audit log.
+        /// Verify this file, the output of `audit export`, instead of the stored audit log.
         #[arg(value_name = "AUDIT.jsonl")]
         file: Option<PathBuf>,
-        /// The aggregator's public signing key in hex, as agencies have pinned it. For auditors without a data
-        /// directory.
+        /// The aggregator's public signing key in hex, as agencies have pinned it. Use this option to verify
+        /// AUDIT.jsonl without access to the data directory.
         #[arg(long, value_name = "HEX", requires = "file")]
         key: Option<String>,
-        /// Also check that the log contains this head (entry count and last hash), printed by an earlier run. This is
-        /// the only way to detect a truncated log.
+        /// Also check that the log contains this head (entry count and last hash), as printed by an earlier
+        /// `audit verify`. This is the only way to detect a truncated log.
         #[arg(long, value_name = "LENGTH:HASH")]
         head: Option<String>,
-        /// Succeed even if the file has entries that were lost when a backup was restored. Lost entries are always
-        /// listed.
+        /// Succeed even if AUDIT.jsonl has entries that the stored audit log lost when a backup was restored. Lost
+        /// entries are always listed.
         #[arg(long, requires = "file")]
         accept_restores: bool,
     },

@@ -24,8 +24,8 @@ use crate::DataDirArg;
 /// Back up the aggregator's state while the service runs, or restore a backup.
 #[derive(Debug, Subcommand)]
 pub enum Backup {
-    /// Write the state, the configuration and the CA certificate into one file, with checksums. The service may keep
-    /// running.
+    /// Write the aggregator's state (database and stored objects), the configuration and the CA certificate into one
+    /// file, with checksums. The service may keep running.
     Create {
         #[command(flatten)]
         dir: DataDirArg,
@@ -35,8 +35,8 @@ pub enum Backup {
         /// Include the secret keys. Anyone with such a file can act as the aggregator, so protect it like the keys.
         #[arg(long)]
         with_keys: bool,
-        /// Make an incremental backup of the changes since the backup FILE, or since the newest backup in DIR. Where
-        /// that is not possible, a full backup is made and the reason is printed.
+        /// Make an incremental backup of the changes since the backup FILE, or since the newest backup in DIR. If that
+        /// backup is missing or cannot serve as a base, a full backup is made and the reason is printed.
         #[arg(long, value_name = "FILE|DIR")]
         base: Option<PathBuf>,
     },
@@ -48,12 +48,13 @@ pub enum Backup {
     },
     /// Restore a backup into a data directory whose database is missing or empty. The service must be stopped.
     Restore {
-        /// The backup file. For an incremental backup, its base backups are searched for in the same folder.
+        /// The backup file. If it is incremental, the earlier backups that it builds on are searched for in this file's
+        /// folder, and then at their original paths.
         file: PathBuf,
         #[command(flatten)]
         dir: DataDirArg,
-        /// Folder with `ca-key.pem`, `signing-key.hex` and, where they exist, `release-key.pem` and `ca-next-key.pem`.
-        /// Required if the keys are neither in the backup nor in the data directory.
+        /// Folder with `ca-key.pem`, `signing-key.hex` and, if the backed-up aggregator had them, `release-key.pem` and
+        /// `ca-next-key.pem`. Required if the keys are neither in the backup nor in the data directory.
         #[arg(long, value_name = "DIR")]
         keys: Option<PathBuf>,
     },

@@ -28,12 +28,12 @@ pub enum CertificateCommand {
         #[arg(long)]
         all: bool,
     },
-    /// Revoke one certificate and all that were renewed from it, and close its connections. The holder stays enrolled,
-    /// and the holder's other certificates stay valid.
+    /// Revoke one certificate and all certificates obtained by renewing it, and close the connections that use it. The
+    /// holder stays enrolled, and the holder's other certificates stay valid.
     Revoke {
         #[command(flatten)]
         target: TargetArgs,
-        /// Serial number, hexadecimal.
+        /// The certificate's serial number, in hexadecimal.
         serial: String,
     },
 }
@@ -46,7 +46,7 @@ pub enum Ca {
         #[command(flatten)]
         dir: DataDirArg,
     },
-    /// Create a new certificate authority to replace the current one. Both are trusted until `retire`.
+    /// Create a new certificate authority to replace the current one. Both are trusted until you run `ca retire`.
     Rotate {
         #[command(flatten)]
         dir: DataDirArg,
@@ -58,8 +58,8 @@ pub enum Ca {
     Retire {
         #[command(flatten)]
         dir: DataDirArg,
-        /// Retire the old authority even if some agencies do not trust the new one yet. They will need a new token. Use
-        /// this if the old key may have leaked.
+        /// Retire the old authority even if some agencies do not trust the new one yet. Those agencies will need a new
+        /// enrolment token. Use this option if the old authority's private key may have leaked.
         #[arg(long)]
         force: bool,
     },

@@ -23,26 +23,27 @@ pub struct Init {
     /// Address to listen on.
     #[arg(long, default_value = "0.0.0.0:7443")]
     listen: SocketAddr,
-    /// DNS name or IP address at which nodes reach the service. May be repeated. The listen address is added unless it
-    /// is a wildcard.
+    /// DNS name or IP address at which nodes reach the service. May be repeated. The IP address of --listen is added to
+    /// these hosts, unless it is a wildcard such as 0.0.0.0.
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
     /// Name of the federation, shown in its certificates.
     #[arg(long, default_value = "tributary")]
     name: String,
-    /// Copy this file to aggregator.toml. If the directory is already initialised, only its settings are replaced, so
-    /// the command can run before every start.
+    /// Copy this file to aggregator.toml in the data directory. If the directory is already initialised, only
+    /// aggregator.toml is replaced, so the command can run before every start of the service.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["listen", "hosts"])]
     settings: Option<PathBuf>,
     /// Initialise an additional cluster process with the keys in this file, written by `aggregator keys export`. A
     /// directory that is already initialised keeps its keys.
     #[arg(long, value_name = "FILE", requires = "settings")]
     keys: Option<PathBuf>,
-    /// Add a section `[cluster]` with this `address` to the settings, so that all processes can share one --settings
-    /// file.
+    /// The address at which the other cluster processes reach this one. It is written to aggregator.toml as `address`
+    /// in an added `[cluster]` section, so that all processes can share one --settings file.
     #[arg(long, value_name = "HOST:PORT", requires = "settings")]
     cluster_address: Option<String>,
-    /// The `listen` setting of the added `[cluster]` section.
+    /// The address on which this process listens for the other cluster processes, if it differs from --cluster-address.
+    /// It is written to the `[cluster]` section as `listen`.
     #[arg(long, value_name = "ADDRESS", requires = "cluster_address")]
     cluster_listen: Option<SocketAddr>,
 }

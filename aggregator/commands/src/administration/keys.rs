@@ -13,7 +13,8 @@ use crate::DataDirArg;
 /// Export the aggregator's keys for the other processes of a cluster.
 #[derive(Debug, Subcommand)]
 pub enum KeysCommand {
-    /// Write all secret keys as one document, for `init --keys`. Its holder can act as the aggregator.
+    /// Write all secret keys as one JSON document, which `init --keys` reads. Anyone who has the document can act as
+    /// the aggregator.
     Export {
         #[command(flatten)]
         dir: DataDirArg,

@@ -16,38 +16,41 @@ use tributary_store::{JobState, LostObject};
 use super::format_count;
 use crate::DataDirArg;
 
-/// Move the state to another database or object store, or check its objects.
+/// Move the aggregator's state to another database or object store, or verify the stored models and sums.
 #[derive(Debug, Subcommand)]
 pub enum StoreCommand {
-    /// Copy the whole state to the store that another settings file names, and verify the copy. The service must be
-    /// stopped.
+    /// Copy the aggregator's whole state to the database and object store that the --to file configures, and verify the
+    /// copy. The service must be stopped.
     ///
     /// The destination must be empty. It is a new PostgreSQL database, or aggregator.db in the data directory if the
-    /// settings name no database. If the state is already in that file, a new file replaces it. Models and sums go into
-    /// the new settings' object store, if there is one. The source is then marked as moved and is no longer opened. An
-    /// interrupted copy leaves no state at the destination.
+    /// --to file names no database. If the source is aggregator.db too, it is renamed and a new aggregator.db takes its
+    /// place. Models and sums go into the object store of the --to file, or into the database if that file configures
+    /// none. The source database is then marked as moved, and the aggregator refuses to open it. An interrupted copy
+    /// leaves no state at the destination.
     Copy {
         #[command(flatten)]
         dir: DataDirArg,
-        /// A copy of aggregator.toml with the new `[store]`. Its paths are relative to the data directory.
+        /// A copy of aggregator.toml whose `[store]` section describes the destination. Paths inside the file are
+        /// relative to the data directory.
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
     },
-    /// Reopen the state that aggregator.toml names after `store copy` has marked it as moved.
+    /// Make the database that aggregator.toml names usable again after `store copy` has marked it as moved.
     ///
-    /// The reopened state lacks all changes made at the destination, including revocations. To keep them, copy the
-    /// state back instead.
+    /// The reopened database lacks all changes made at the copy's destination, including revocations. To keep those
+    /// changes, copy the state back with `store copy` instead.
     Reopen {
         #[command(flatten)]
         dir: DataDirArg,
     },
-    /// Verify every model and sum in the object store, and list those that are missing or changed. Exit code 1 if there
-    /// are any.
+    /// Verify every model and sum in the object store, and list those that are missing or changed. Exit code 1 if any
+    /// is missing or changed.
     Check {
         #[command(flatten)]
         dir: DataDirArg,
     },
-    /// Switch to the object store configured in aggregator.toml, even if it lacks objects. The service must be stopped.
+    /// Switch to the object store configured in aggregator.toml, even if some objects (models and sums) are missing
+    /// from it. The service must be stopped.
     ///
     /// Use this if the previous object store is permanently lost. Missing objects are recorded as lost, and the
     /// previous store is rejected from then on. To keep the objects, use `store copy` or restore a backup instead.

@@ -1,4 +1,4 @@
-//! Client calls that submit, list, cancel and rearrange jobs.
+//! Client calls that submit, list, cancel, hold, resume, prioritise and retire jobs.
 
 use anyhow::bail;
 use tributary_control_plane::jobs::job_list::{JobFilter, JobMatches};

@@ -2,8 +2,8 @@
 //! both cases, so each command has one implementation.
 //!
 //! `aggregator connect` creates an identity folder, whose private key is never sent anywhere, and commands use that
-//! folder through `--identity`. Any command renews the certificate and updates the trusted certificate authorities when
-//! necessary. Connections honour the proxy set in the environment.
+//! folder through `--identity`. Every such command renews the certificate and updates the trusted certificate
+//! authorities when necessary. Connections honour the proxy set in the environment.
 
 mod catalogue;
 mod identity;

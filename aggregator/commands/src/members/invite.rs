@@ -23,7 +23,7 @@ use crate::target::TargetArgs;
 pub(crate) struct Invite {
     #[command(flatten)]
     target: TargetArgs,
-    /// The agencies' names: 1 to 63 of a-z, 0-9 and -.
+    /// The agencies' names, each 1 to 63 characters from a-z, 0-9 and -.
     #[arg(value_name = "AGENCY", group = "members", value_delimiter = ',')]
     agencies: Vec<String>,
     /// A file with more agency names, one per line. Lines that begin with # are ignored.
@@ -38,11 +38,11 @@ pub(crate) struct Invite {
     /// The folder for the files NAME.invitation.
     #[arg(long, value_name = "DIR", default_value = "invitations")]
     out: PathBuf,
-    /// How long the invitations may be used, at least 1.
+    /// Number of hours until the invitations expire; at least 1.
     #[arg(long, default_value_t = 72, value_name = "HOURS")]
     valid_hours: u32,
-    /// The address at which members reach the aggregator, https://HOST:PORT. Default: the first of its configured
-    /// hosts, with its listening port.
+    /// The address at which members reach the aggregator, https://HOST:PORT. Default: the first entry of `hosts` in
+    /// aggregator.toml, with the port of `listen`.
     #[arg(long, value_name = "URL")]
     address: Option<String>,
     /// Write a new invitation even if the agency is already enrolled or its invitation file has not expired.

@@ -13,7 +13,7 @@ use crate::target::TargetArgs;
 /// Enrol agencies.
 #[derive(Debug, Subcommand)]
 pub enum Enrol {
-    /// Print a one-time token, as the last line, that enrols one agency.
+    /// Print a one-time token that enrols one agency. The token is the last line of the output.
     Token {
         /// The agency's name: 1 to 63 of a-z, 0-9 and -.
         #[arg(long)]

@@ -18,7 +18,8 @@ pub enum Notifications {
         #[arg(long)]
         json: bool,
     },
-    /// Receive notifications at this email address. A code is sent to it; pass that code to `confirm`.
+    /// Receive notifications at this email address. A confirmation code is sent to the address; pass that code to
+    /// `notifications confirm`.
     Address {
         /// The address, such as ada@example.gov.
         address: String,

@@ -25,9 +25,9 @@ use crate::target::TargetArgs;
 /// Grant or revoke user roles.
 #[derive(Debug, Subcommand)]
 pub enum RoleCommand {
-    /// Print a one-time token, as the last line, for one person with one role: operator (enrols and
-    /// revokes members, ends jobs), researcher (submits jobs, downloads models) or auditor (reads
-    /// everything).
+    /// Print a one-time enrolment token for one person with one role: operator (enrols and revokes members, ends jobs),
+    /// researcher (submits jobs, downloads models) or auditor (reads everything). The token is the last line of the
+    /// output.
     Token {
         #[command(flatten)]
         target: TargetArgs,
@@ -35,29 +35,30 @@ pub enum RoleCommand {
         /// machine.
         #[arg(long)]
         role: String,
-        /// The person's name: 1 to 63 of a-z, 0-9 and -.
+        /// The person's name: 1 to 63 characters from a-z, 0-9 and -.
         #[arg(long)]
         name: String,
-        /// How long the token may be used.
+        /// Number of hours until the token expires.
         #[arg(long, default_value_t = 72, value_name = "HOURS")]
         valid_hours: u32,
     },
-    /// Print a single-use portal sign-in link, valid for an hour, as the last line. The link is meant for users who
-    /// have not installed this program. Runs only on the aggregator's own machine.
+    /// Print a single-use portal sign-in link, valid for an hour, as the last line of the output. The link is meant for
+    /// users who have not installed this program. Runs only on the aggregator's own machine.
     Link {
         #[command(flatten)]
         dir: DataDirArg,
         /// Role and name, as in researcher/ada.
         member: String,
     },
-    /// List the users and the state of each role: enrolled, revoked, or ended if the organisation's sign-in no longer
-    /// grants it.
+    /// List the users and the state of each role: enrolled, revoked or ended. A role has ended if the organisation's
+    /// sign-in provider no longer grants it.
     List {
         #[command(flatten)]
         dir: DataDirArg,
     },
-    /// Enter a person's full name, organisation and email address, which data stewards see with each request. An option that
-    /// is left out keeps its value, and an empty one deletes it. Only on the aggregator's own machine.
+    /// Enter a person's full name, organisation and email address, which data stewards see with each request. Omit an
+    /// option to keep the stored value, or pass an empty string to delete that value. Runs only on the aggregator's own
+    /// machine.
     #[command(group = clap::ArgGroup::new("fields").required(true).multiple(true))]
     Describe {
         #[command(flatten)]
@@ -86,8 +87,8 @@ pub enum RoleCommand {
         #[arg(long)]
         keep_jobs: bool,
     },
-    /// Allow a revoked user to use the organisation's sign-in again, without the earlier studies and jobs. Runs only on
-    /// the aggregator's own machine.
+    /// Allow a revoked user to use the organisation's sign-in again. The user does not regain the studies and jobs from
+    /// before the revocation. Runs only on the aggregator's own machine.
     Admit {
         #[command(flatten)]
         dir: DataDirArg,
@@ -102,7 +103,8 @@ pub enum RoleCommand {
 #[command(group = clap::ArgGroup::new("way").required(true).args(["portal", "token_file", "invitation"]))]
 pub struct Connect {
     /// The portal's address, https://HOST. The command shows a code that you enter there after signing in. The
-    /// certificate is valid for some hours; run the command again when it expires.
+    /// certificate is valid for the aggregator's `sign_in.certificate_hours` (12 by default); run the command again
+    /// when it expires.
     #[arg(long, value_name = "URL")]
     portal: Option<String>,
     /// PEM file of certificate authorities to trust for the portal, in addition to the system's.
@@ -115,10 +117,11 @@ pub struct Connect {
     /// File with the one-time token from the central team; `-` reads standard input.
     #[arg(long, value_name = "FILE", requires = "aggregator")]
     token_file: Option<PathBuf>,
-    /// The invitation from the central team, which has the address and a token; `-` reads standard input.
+    /// The invitation file from the central team, which contains the aggregator's address and a one-time token; `-`
+    /// reads standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "ca_file")]
     invitation: Option<PathBuf>,
-    /// The folder to create; later commands take it with --identity.
+    /// The folder to create for the client certificate and private key. Pass it to later commands with --identity.
     #[arg(long, env = "TRIBUTARY_IDENTITY", value_name = "DIR")]
     identity: PathBuf,
 }

@@ -20,9 +20,10 @@ use crate::target::TargetArgs;
 /// Search the agencies' datasets and their descriptions.
 #[derive(Debug, Subcommand)]
 pub enum Catalogue {
-    /// List the datasets that match all of these words, best matches first; without words, all datasets.
+    /// List the datasets that match all of these words, best matches first. If no words are given, list all datasets.
     ///
-    /// Searches names, titles, keywords, columns and descriptions. The beginning of a word is enough.
+    /// Searches names, titles, keywords, columns and descriptions. A search word also matches longer words that begin
+    /// with it.
     Search {
         /// The search terms.
         words: Vec<String>,
@@ -39,7 +40,7 @@ pub enum Catalogue {
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
     },
-    /// Export the whole catalogue to a file, for other catalogues.
+    /// Export the whole catalogue to a file that other data catalogues can import.
     Export {
         /// The metadata format.
         #[arg(long, value_enum, default_value_t = CatalogueFormat::DcatUs)]

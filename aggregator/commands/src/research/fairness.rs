@@ -16,7 +16,7 @@ use tributary_store::JobState;
 
 use crate::target::TargetArgs;
 
-/// Show a model's fairness metrics by group, and write a job that reduces the differences.
+/// Show a model's fairness metrics by group, and write a job file that reduces the differences between groups.
 #[derive(Debug, Subcommand)]
 pub enum FairnessCommand {
     /// Show each criterion of the job's fairness gate (its limits on differences between groups), the metrics of every

@@ -20,35 +20,38 @@ pub struct JobOptions {
     /// The column to predict.
     #[arg(long, value_name = "COLUMN")]
     pub target: String,
-    /// The column with each record's follow-up time. The target then indicates an event, and the model learns the time
-    /// to that event.
+    /// The column with each record's follow-up time. The --target column then states whether an event occurred, and the
+    /// model learns the time to that event.
     #[arg(long, value_name = "COLUMN")]
     pub duration: Option<String>,
     /// With --duration, the value of the target that means that the event happened.
     #[arg(long, value_name = "VALUE", requires = "duration", allow_hyphen_values = true)]
     pub event: Option<String>,
-    /// The class whose probability is predicted [default: the value that means yes, or else the second value listed on
-    /// the dataset cards].
+    /// The class whose probability is predicted [default: the value that means yes, such as `yes` or `true`, or else
+    /// the second value listed on the dataset cards].
     #[arg(long, value_name = "VALUE", conflicts_with = "event", allow_hyphen_values = true)]
     pub positive: Option<String>,
-    /// The type of the target, if its bounds or values are ambiguous.
+    /// The type of the target column. Use this option if the column's bounds or values on the dataset cards fit more
+    /// than one type.
     #[arg(long, value_name = "KIND",
         value_parser = PossibleValuesParser::new(Kind::NAMES).try_map(|kind| kind.parse::<Kind>()))]
     pub kind: Option<Kind>,
     /// For a count target, the column with the exposure, such as the observation time.
     #[arg(long, value_name = "COLUMN")]
     pub exposure: Option<String>,
-    /// The column that identifies persons who have several records. Privacy then protects whole persons.
+    /// The column with each record's person identifier, for data with several records per person. Differential privacy
+    /// then protects all of a person's records together.
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// Leave a column out. Repeatable.
+    /// Do not use this column as a feature. May be repeated.
     #[arg(long, value_name = "COLUMN")]
     pub ignore: Vec<String>,
     /// Privacy parameter epsilon, or `none` for a model without differential privacy [default: 2, or less if the
     /// agencies' published limits or the study require it].
     #[arg(long, value_name = "E")]
     pub epsilon: Option<EpsilonTarget>,
-    /// The model family [default: trees, unless more agencies allow another family].
+    /// The model family [default: trees; or mlp (cox with --duration) if more agencies allow that family than allow
+    /// trees].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
     /// Options for tuning a language model.
@@ -59,14 +62,16 @@ pub struct JobOptions {
 /// The options of a job that tunes a pretrained language model.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct TuningOptions {
-    /// Fine-tune this pretrained language model on the text in the target column: a name on the Hugging Face hub, or a
-    /// folder.
+    /// Fine-tune this pretrained language model on the text in the target column. MODEL is a name on the Hugging Face
+    /// hub, or a folder.
     #[arg(long, value_name = "MODEL", conflicts_with_all = ["duration", "positive", "kind", "exposure", "ignore", "family"])]
     pub base: Option<String>,
-    /// With --base, the target holds answers to this prompt, which has columns in braces: "Summarize: {report}".
+    /// With --base, the prompt to which the target column holds the answers. A column name in braces is replaced by the
+    /// record's value, as in "Summarize: {report}".
     #[arg(long, value_name = "TEXT", requires = "base")]
     pub prompt: Option<String>,
-    /// With --base, the target holds conversations [default: on if the target column is called "messages"].
+    /// With --base, read the target column as conversations (lists of messages) [default: on if the target column is
+    /// called "messages"].
     #[arg(long, requires = "base", conflicts_with = "prompt")]
     pub conversations: bool,
     /// With --base, the maximum number of tokens per record [default: 256, or 512 for conversations].

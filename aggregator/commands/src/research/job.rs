@@ -37,8 +37,8 @@ pub enum JobCommand {
         /// allows training on the dataset; `--study none` ignores your studies.
         #[arg(long)]
         study: Option<String>,
-        /// Write the job for this project and its agencies; `--project none` selects no project. Default: your only
-        /// project that has the dataset.
+        /// Write the job for this project and its agencies; `--project none` selects no project. If exactly one of your
+        /// open projects has the dataset, that project is the default.
         #[arg(long)]
         project: Option<String>,
     },
@@ -53,33 +53,34 @@ pub enum JobCommand {
         /// Override the file's number of training rounds.
         #[arg(long)]
         rounds: Option<u32>,
-        /// Use only this many agencies, from the start of the file's list.
+        /// Use only the first AGENCIES entries of the job file's list of agencies.
         #[arg(long)]
         agencies: Option<usize>,
-        /// Start from the model of this job (its identifier, or a prefix of its hash), which must have ended. Model,
-        /// features and label must be the same; agencies, rounds, learning rates and noise may differ.
+        /// Start from the model of this job (its identifier, or a prefix of its hash), which must have ended. Both jobs
+        /// must have the same model, features and label; agencies, rounds, learning rates and noise may differ.
         #[arg(long, value_name = "JOB")]
         from_job: Option<String>,
         /// Run under this study (its hash, or a prefix of it), which agencies have approved: see `aggregator
         /// study`.
         #[arg(long)]
         study: Option<String>,
-        /// The job's project; `--project none` selects no project. Default: the project of the job file, of the study
-        /// or of --from-job, or else your only project that has the job's dataset and agencies.
+        /// The job's project; `--project none` selects no project. The default is the project of the job file, else
+        /// that of the study, else that of --from-job. Failing that, if exactly one of your open projects has the job's
+        /// dataset and agencies, that project is used.
         #[arg(long)]
         project: Option<String>,
     },
-    /// List the jobs, newest first, with date, state, dataset, submitter and task.
+    /// List the jobs, newest first, with date, state, dataset, submitter and purpose (the job's description or query).
     List {
-        /// Only jobs with all of these words in their name, dataset, purpose or task.
+        /// List only jobs in which each of these words occurs in the identifier, name, dataset, purpose or submitter.
         words: Vec<String>,
-        /// Only jobs on this dataset.
+        /// List only jobs on this dataset.
         #[arg(long, default_value = "", hide_default_value = true)]
         dataset: String,
-        /// Only jobs in this state; `open` means waiting or running.
+        /// List only jobs in this state; `open` means waiting or running.
         #[arg(long, default_value = "", hide_default_value = true, value_parser = parse_state_filter)]
         state: String,
-        /// Only jobs of this person: a name, or role and name as in researcher/ada.
+        /// List only jobs that this person submitted: a name, or role and name as in researcher/ada.
         #[arg(long, default_value = "", hide_default_value = true, value_name = "PERSON")]
         by: String,
         /// Maximum number of jobs to list. Default: 50, or unlimited with --json or --all.
@@ -92,9 +93,9 @@ pub enum JobCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Show a job's progress, what it waits for, and which agencies are missing.
+    /// Show a job's progress, what it waits for, and which of its agencies are not connected.
     Status {
-        /// The job's identifier, or a prefix of its hash as agencies see it (8 digits or more).
+        /// The job's identifier, or a prefix (8 digits or more) of the hash by which agencies identify the job.
         job: String,
         /// Print JSON.
         #[arg(long)]
@@ -102,7 +103,7 @@ pub enum JobCommand {
     },
     /// Cancel a waiting or running job. The privacy cost of its rounds so far stays charged.
     Cancel(JobArg),
-    /// Keep a waiting job from starting until `resume`. Later jobs may overtake it.
+    /// Keep a waiting job from starting until you run `job resume`. Later jobs may overtake it.
     Hold(JobArg),
     /// Return a held job to the queue.
     #[command(alias = "release")]
@@ -122,7 +123,7 @@ pub enum JobCommand {
     /// Write a job's manifest, job log and published sums into a folder, for
     /// `simulate verify` and `simulate finish`.
     Export {
-        /// The job's identifier, or a prefix of its hash as agencies see it (8 digits or more).
+        /// The job's identifier, or a prefix (8 digits or more) of the hash by which agencies identify the job.
         job: String,
         /// The output folder.
         #[arg(long)]
@@ -132,7 +133,7 @@ pub enum JobCommand {
 
 #[derive(Debug, clap::Args)]
 pub struct JobArg {
-    /// The job's identifier, or a prefix of its hash as agencies see it (8 digits or more).
+    /// The job's identifier, or a prefix (8 digits or more) of the hash by which agencies identify the job.
     job: String,
 }
 

@@ -21,8 +21,8 @@ pub struct LineageArgs {
     /// The file of an exported model, or a job's identifier or hash.
     #[arg(value_name = "MODEL|JOB", required_unless_present = "dataset")]
     what: Option<String>,
-    /// Show instead the models and query results that used this dataset, and their recipients. Give agency and name, as
-    /// in nih/flights.
+    /// Instead of showing provenance, list the models and query results that used this dataset, and their recipients.
+    /// Give the agency and the dataset's name, as in nih/flights.
     #[arg(long, value_name = "AGENCY/NAME", conflicts_with = "what")]
     dataset: Option<String>,
     /// Print JSON.

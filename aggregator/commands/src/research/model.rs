@@ -14,8 +14,8 @@ use crate::target::TargetArgs;
 pub enum Model {
     /// Export a job's model as safetensors, with its model card and the files that other software needs to load it.
     ///
-    /// The provenance is in the file's metadata. The model comes from the latest round that the agencies certified, or
-    /// from the round with the best evaluation if the job sets `evaluation.keep = "best"`.
+    /// The provenance is in the safetensors file's metadata. The model comes from the latest round that the agencies
+    /// certified, or from the round with the best evaluation if the job sets `evaluation.keep = "best"`.
     Export {
         /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
@@ -34,8 +34,8 @@ pub enum Model {
     },
     /// Allow the export of a model that failed its job's fairness gate, or whose fairness round never ran.
     ///
-    /// Requires an operator who did not submit the job. The reason and the operator's name appear in the model card,
-    /// the signed release and the audit log. A waiver cannot be withdrawn.
+    /// Only an operator who did not submit the job may run this command. The reason and the operator's name appear in
+    /// the model card, the signed release and the audit log. A waiver cannot be withdrawn.
     Waive {
         /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,

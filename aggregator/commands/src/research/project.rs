@@ -28,7 +28,7 @@ const TEMPLATE_END_DATE: &str = "2027-06-30";
 /// Create and manage projects.
 #[derive(Debug, Subcommand)]
 pub enum ProjectCommand {
-    /// Create a project, and ask its agencies to join. For operators.
+    /// Create a project, and ask its agencies to join. Requires the operator role.
     Create {
         /// The project file, in TOML. `--new` prints a template.
         #[arg(value_name = "PROJECT.toml", required_unless_present = "new")]
@@ -37,13 +37,13 @@ pub enum ProjectCommand {
         #[arg(long, conflicts_with = "file")]
         new: bool,
     },
-    /// List your projects, a line each; operators and auditors see all.
+    /// List your projects, one per line. Operators and auditors see all projects.
     List {
         /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Show a project, its members and each agency's decision.
+    /// Show a project, its members and each agency's decision on joining it.
     Show {
         /// The project's name.
         project: String,
@@ -51,11 +51,13 @@ pub enum ProjectCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Add members, who see all that the project has done so far. For operators.
+    /// Add members. They can also see all of the project's earlier work. Requires the operator role.
     Add(Members),
-    /// Remove members. They lose access to the project, and their open jobs and studies in it end. For operators.
+    /// Remove members. They lose access to the project, and their open jobs and studies in it end. Requires the
+    /// operator role.
     Remove(Members),
-    /// Close a project permanently, which ends its jobs and studies. Members can still see its results. For operators.
+    /// Close a project permanently, which ends its jobs and studies. Members can still see its results. Requires the
+    /// operator role.
     Close {
         /// The project's name.
         project: String,

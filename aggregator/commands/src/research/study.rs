@@ -35,8 +35,9 @@ pub enum StudyCommand {
         /// Print a study file template. Nothing is sent.
         #[arg(long, conflicts_with = "file")]
         new: bool,
-        /// The name of the study's project, or the word `none` for no project. Default: the project in the study file,
-        /// or else your only open project that covers the study's dataset and agencies.
+        /// The name of the study's project, or the word `none` for no project. The default is the project in the study
+        /// file. Failing that, if exactly one of your open projects covers the study's dataset and agencies, that
+        /// project is used.
         #[arg(long)]
         project: Option<String>,
     },
@@ -44,7 +45,7 @@ pub enum StudyCommand {
     Status {
         /// The study's hash, or a prefix of it.
         study: Option<String>,
-        /// Print JSON: one object, or an array without STUDY.
+        /// Print JSON: one object if STUDY is given, and otherwise an array.
         #[arg(long)]
         json: bool,
     },

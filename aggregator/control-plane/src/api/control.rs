@@ -1,5 +1,6 @@
-//! The gRPC control service. The authorisation layer limits remote users to the calls of their role, and local users
-//! ([`crate::api::local`]) may make all calls. This module adds the rules that depend on a request's content.
+//! The gRPC control service. The authorisation layer limits remote users to the calls that their role permits, and
+//! local users ([`crate::api::local`]) may make all calls. This module adds the rules that depend on a request's
+//! content.
 
 use std::fmt::Display;
 use std::pin::Pin;

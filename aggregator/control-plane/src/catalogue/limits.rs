@@ -106,7 +106,8 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     lines
 }
 
-/// Summarises the most commonly reached limits in one line.
+/// Summarises in one line the limits that jobs most often exceed: epsilon, delta, rounds and the minimum number of
+/// agencies in a sum.
 pub fn summary(limits: &Limits) -> String {
     if !limits.allows_dataset {
         return "the policy allows no job on this dataset".to_owned();

@@ -147,7 +147,7 @@ impl Entry {
         })
     }
 
-    /// Whether the entry is a possible result of this search.
+    /// Whether the entry has the agency and dataset that the search names. Always true for a keyword search.
     pub fn matches(&self, criteria: &CatalogueSearch) -> bool {
         match criteria {
             CatalogueSearch::Words(_) => true,

@@ -83,8 +83,8 @@ struct Pass {
     /// Whether the record is a valid text.
     is_valid_text: bool,
     blocks: Vec<BlockPass>,
-    /// The mean-pooled embedding, the logits, and the gradients with respect to that embedding and the last block's
-    /// output.
+    /// The mean-pooled embedding. The next three fields hold the logits, the gradient with respect to this embedding,
+    /// and the gradient with respect to the last block's output.
     mean: Panels<f32>,
     logits: Panels<f32>,
     mean_gradient: Panels<f32>,

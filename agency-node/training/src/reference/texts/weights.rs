@@ -102,7 +102,7 @@ impl Adapter {
 }
 
 impl Weights {
-    /// Allocates the head and the adapters of all blocks from index `frozen_blocks`.
+    /// Allocates the head, and the adapters of every block whose index is at least `frozen_blocks`.
     pub(super) fn new(base: &Base, lora: &LoraSpec, frozen_blocks: usize, outputs: usize) -> Self {
         let scale = (lora.alpha / f64::from(lora.rank)) as f32;
         let mut count = 0;

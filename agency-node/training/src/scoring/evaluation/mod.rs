@@ -93,7 +93,8 @@ pub fn evaluate(
 pub type EvaluationProgress<'a> = (usize, &'a mut dyn FnMut(usize));
 
 /// As [`evaluate`], with progress reports for slow models. Regression and survival models are evaluated in one part.
-/// Parts of any multiple of [`WINDOW_BATCH_SIZE`](crate::trainer::WINDOW_BATCH_SIZE) rows give bit-identical results.
+/// All part sizes that are multiples of [`WINDOW_BATCH_SIZE`](crate::trainer::WINDOW_BATCH_SIZE) rows give
+/// bit-identical results.
 ///
 /// # Errors
 /// As [`Trainer::predict`].

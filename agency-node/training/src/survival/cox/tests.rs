@@ -30,7 +30,7 @@ fn cox_trainer_passes_the_conformance_suite() {
 #[test]
 fn gradient_and_loss_match_a_worked_example() {
     // With beta = ln 2, x = 1 and alpha = (0, ln 3), the record has its event halfway through interval 2. The expected
-    // events per interval are 2 and 0.5 * 6 = 3, so the residual is 5 - 1 = 4.
+    // events per interval are 2 and 0.5 * 6 = 3, so the residual (expected minus observed events) is 5 - 1 = 4.
     let mut trainer = CoxTrainer::new(&model(&[1.0, 3.0]), 1).unwrap();
     let parameters = [2f32.ln(), 0.0, 3f32.ln()];
     let batch = Batch::new(Rows::new(&[1.0], 1).unwrap(), &[2.0]).unwrap();

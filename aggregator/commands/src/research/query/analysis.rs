@@ -32,11 +32,12 @@ pub struct RemoteAnalysis<R: Args> {
     /// dataset, that project is the default.
     #[arg(long)]
     project: Option<String>,
-    /// Run an analysis again, at the full privacy cost. Without this option a repeated analysis gets the stored sums,
-    /// at no cost.
+    /// Run an analysis again, at the full privacy cost. Without this option a repeated analysis reuses the stored sums
+    /// of the earlier run, at no privacy cost.
     #[arg(long)]
     again: bool,
-    /// Show the result of an earlier analysis, or wait for it. JOB is the identifier that was printed for it.
+    /// Show the result of an earlier analysis, or wait for it. JOB is the identifier that was printed when the analysis
+    /// was submitted.
     #[arg(long, value_name = "JOB", conflicts_with_all = ["epsilon", "condition", "person", "plan", "study", "project", "again"])]
     job: Option<String>,
 }

@@ -44,14 +44,15 @@ pub struct Query {
     /// The query: one SELECT over one dataset of the catalogue.
     #[arg(value_name = "SQL", required_unless_present = "job")]
     sql: Option<String>,
-    /// The output format; in csv and json the columns NAME_low and NAME_high have the ends of the confidence intervals.
+    /// The output format. In csv and json, the columns NAME_low and NAME_high hold the lower and upper limits of the
+    /// confidence interval for the column NAME.
     #[arg(long, value_enum, default_value_t = AnswerFormat::Table)]
     format: AnswerFormat,
-    /// Noise multiplier: the noise relative to the effect of one row. With twice the multiplier, a query uses a quarter
-    /// as much of the privacy budget.
+    /// Noise multiplier: the noise's standard deviation divided by the largest possible effect of one row (with
+    /// --person, of one person). With twice the multiplier, a query uses a quarter as much of the privacy budget.
     #[arg(long, value_name = "Z", default_value_t = DEFAULT_NOISE)]
     noise: f64,
-    /// Choose the noise so that a count is accurate to this many rows with 95 % probability.
+    /// Choose the noise so that a count differs from the true count by at most this many rows with 95 % probability.
     #[arg(long, value_name = "ROWS", conflicts_with = "noise")]
     within: Option<f64>,
     /// The column that identifies a person, for agencies that require person-level privacy.
@@ -65,15 +66,17 @@ pub struct Query {
     /// `aggregator study`.
     #[arg(long)]
     study: Option<String>,
-    /// Run in this project, at the agencies that have joined it. Use `--project none` to run outside all projects.
-    /// Default: your only project that has the dataset.
+    /// Run in this project, at the agencies that have joined it. Use `--project none` to run outside all projects. The
+    /// default is the project of --study. Failing that, if exactly one of your open projects has the dataset, that
+    /// project is used.
     #[arg(long)]
     project: Option<String>,
     /// Show the data that would leave each agency, the privacy cost and the expected accuracy, without running the
     /// query.
     #[arg(long)]
     plan: bool,
-    /// Rerun an earlier query at the full privacy cost. By default its stored answer is shown at no cost.
+    /// Run the query at the full privacy cost even if the same query was answered before. By default the stored answer
+    /// is shown, at no privacy cost.
     #[arg(long)]
     again: bool,
     /// Show or wait for the answer of an earlier query. JOB is the identifier that was printed when it was submitted.
