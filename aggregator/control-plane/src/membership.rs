@@ -204,8 +204,8 @@ async fn end_work_of(
 /// Returns true only if a user certainly holds neither the role in which they submitted work nor the operator role.
 ///
 /// A change of the `issuer` or `roles` settings alone is inconclusive, because a group may have been renamed and the
-/// stored groups may be stale. A user without a known email address is inconclusive too, because an address in the
-/// `people` setting may be that user's.
+/// stored groups may be stale. The check is also inconclusive for a user without a known email address, because an
+/// address in the `people` setting may be that user's.
 async fn has_lost_role(
     store: &Store,
     settings: Option<&SignInConfig>,

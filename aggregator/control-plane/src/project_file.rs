@@ -23,25 +23,27 @@ pub const NO_PROJECT: &str = "none";
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Project {
-    /// The identifier by which jobs refer to the project: `[a-z0-9-]`.
+    /// The identifier by which jobs refer to the project. It may contain only lowercase letters (a-z), digits and
+    /// hyphens.
     pub name: String,
     /// The display title: at most 120 characters.
     pub title: String,
     /// The project's purpose, written for data stewards: at most 2000 characters.
     pub purpose: String,
-    /// People, as in `researcher/ada`, and groups of the organisation's sign-in, as in `group:cardiology`.
+    /// The project's members: users, as in `researcher/ada`, and single sign-on groups, as in `group:cardiology`.
     #[serde(default)]
     pub members: Vec<String>,
-    /// Datasets, by the names that all agencies use for them.
+    /// The names of the project's datasets. A dataset must have the same name at every agency.
     pub datasets: Vec<String>,
-    /// Agencies that are asked to join. Default: all that have the datasets.
+    /// Agencies that are asked to join. Default: for each dataset, all agencies that have it.
     #[serde(default)]
     pub agencies: Vec<String>,
-    /// Whether the catalogue hides the project's datasets at its agencies from non-members, until the project is
-    /// closed.
+    /// Whether the catalogue hides the project's datasets from non-members until the project is closed. Only the
+    /// catalogue entries of the project's agencies are hidden.
     #[serde(default)]
     pub hide_datasets: bool,
-    /// Maximum total epsilon that the project's jobs may spend on each dataset.
+    /// Maximum total epsilon that the project's jobs may spend. The limit applies separately to each dataset at each
+    /// agency.
     pub epsilon: f64,
     /// The project's last day, `YYYY-MM-DD`.
     pub until: String,

@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterConfig {
-    /// The `host:port` at which the other processes reach this one. It also names the process. Agencies need no access
-    /// to it.
+    /// The `host:port` at which the other processes reach this one. This address also serves as the process's name.
+    /// Agencies do not need to reach it.
     pub address: String,
-    /// The address on which the process listens for the others, if it differs from `address`.
+    /// The address on which the process listens for the other cluster processes. Set it only if it differs from
+    /// `address`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listen: Option<SocketAddr>,
 }

@@ -1,4 +1,5 @@
-//! A length of time in a configuration: a whole number with `s`, `m`, `h` or `d`.
+//! A length of time in a configuration: a whole number followed by `s` (seconds), `m` (minutes), `h` (hours) or `d`
+//! (days).
 
 use std::fmt;
 use std::str::FromStr;

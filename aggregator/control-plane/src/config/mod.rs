@@ -39,7 +39,7 @@ pub const FILE: &str = "aggregator.toml";
 pub struct Config {
     /// The address on which the service listens for nodes.
     pub listen: SocketAddr,
-    /// DNS names and IP addresses at which nodes reach the service. They are listed in its certificate.
+    /// DNS names and IP addresses at which nodes reach the service. They are listed in the service's TLS certificate.
     pub hosts: Vec<String>,
     /// Log lines as JSON.
     #[serde(default)]
@@ -50,9 +50,9 @@ pub struct Config {
     /// Listen address for metrics and health checks. They are disabled if this is omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
-    /// Validity of the members' and the service's certificates, from `"10s"` to `"825d"`. It applies to certificates
-    /// issued after the next restart. Members renew after two thirds of this time, so a node may be offline for a third
-    /// of it.
+    /// Validity of the members' and the service's certificates, from `"10s"` to `"825d"`. A changed value applies to
+    /// certificates issued after the next restart. Members (agencies and users) renew their certificates after two
+    /// thirds of this time, so a node may be offline for a third of it.
     #[serde(default = "default_lifetime")]
     pub certificate_lifetime: Lifetime,
     /// The aggregator's database and object store. Default: `aggregator.db` in the data directory.
@@ -73,8 +73,8 @@ pub struct Config {
     /// Targets that receive notifications or a copy of the audit log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub follow: Vec<FollowConfig>,
-    /// The mail server for notifying users about their own studies and jobs. Without it, users can only list their
-    /// notifications.
+    /// The mail server for notifying users about their own studies and jobs. Without this section, users get no mail,
+    /// but can still list their notifications.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mail: Option<MailerConfig>,
     /// Agencies whose certificates are issued by their own certificate authority.
@@ -83,8 +83,8 @@ pub struct Config {
     /// The portal, the web interface for users with a role. It is disabled if this is omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub portal: Option<PortalConfig>,
-    /// Sign-in through the organisation's OpenID Connect provider. Without it, users sign in only with tokens and
-    /// links.
+    /// Sign-in through the organisation's OpenID Connect provider. Without it, users sign in only with one-time
+    /// enrolment tokens and portal sign-in links.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sign_in: Option<SignInConfig>,
 }
@@ -95,11 +95,11 @@ pub struct Config {
 pub struct PkiConfig {
     /// The only agency for which this authority may issue certificates.
     pub agency: String,
-    /// Certificate of the authority, PEM.
+    /// PEM file with the authority's certificate.
     pub authority: PathBuf,
     /// The subject alternative name that the node's certificate must carry: `URI:...` or `DNS:...`.
     pub name: String,
-    /// The authority's certificate revocation list, in PEM. It is reloaded when the file changes. If the list has
+    /// PEM file with the authority's certificate revocation list. It is reloaded when the file changes. If the list has
     /// expired, the agency's connections are refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crl: Option<PathBuf>,
@@ -109,19 +109,21 @@ pub struct PkiConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct CapacityConfig {
-    /// Maximum number of concurrent training jobs. Default: 16. Queries do not count.
+    /// Maximum number of concurrent training jobs. Default: 16. Queries do not count towards this limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jobs: Option<NonZeroUsize>,
-    /// Memory for all training jobs, in MiB. Default: three quarters of the machine's or container's memory. A job
-    /// waits until its estimated memory fits beside the running jobs, and always starts if it is the only one.
+    /// Limit on the total memory of all running training jobs, in MiB. Default: three quarters of the machine's or
+    /// container's memory. A job waits until its estimated memory plus that of the running jobs is within the limit. If
+    /// no other job is running, it starts regardless of the limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_mib: Option<NonZeroU64>,
-    /// Threads for unmasking and hashing. Default: the number of cores.
+    /// Number of threads for unmasking sums and for hashing. Default: the number of cores.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub threads: Option<NonZeroUsize>,
-    /// Number of nodes that upload concurrently. Default: 4. Each unfinished upload is kept in a scratch file. An
-    /// upload that stalls for a quarter of `step_seconds` lets another start, so on unreliable links plan disk space
-    /// for `3 * uploads` scratch files. Short vectors are uploaded without waiting, up to 4 MiB in total.
+    /// Number of nodes that may upload their vectors concurrently. Default: 4. Each unfinished upload is kept in a
+    /// scratch file. If an upload stalls for a quarter of `timeouts.step_seconds`, an additional upload may start, so
+    /// on unreliable links plan disk space for `3 * uploads` scratch files. More than `uploads` nodes may also upload
+    /// at once if their vectors total at most 4 MiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploads: Option<NonZeroUsize>,
 }
@@ -142,7 +144,7 @@ impl CapacityConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TimeoutConfig {
-    /// Time for all agencies of a roster to accept a job.
+    /// Time limit for all of a job's agencies to accept the job. When it expires, the job fails.
     pub gather_seconds: u32,
     /// Timeout for each protocol step that `train_seconds` does not cover.
     pub step_seconds: u32,
@@ -152,10 +154,10 @@ pub struct TimeoutConfig {
     /// `20 * train_seconds` seconds. Once a quorum has confirmed the new state, the other agencies get as much further
     /// time as the quorum took to confirm, and at least `step_seconds`.
     pub train_seconds: u32,
-    /// How long a job with too few agencies for its next round waits for agencies to reconnect.
+    /// How long a job with too few agencies for its next round waits for agencies to reconnect before it fails.
     pub rejoin_seconds: u32,
-    /// Time for the current attempt of a round to finish at shutdown; 0 stops at once. Keep it below the service unit's
-    /// `TimeoutStopSec`.
+    /// How long the service waits at shutdown for the current attempt of a round to finish. With 0, it stops at once.
+    /// Keep this value below the systemd unit's `TimeoutStopSec`.
     pub drain_seconds: u32,
 }
 

@@ -26,9 +26,10 @@ pub const NOTICE_KINDS: [&str; 14] = [
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct NoticesConfig {
-    /// Seconds that a job waits: in the queue, for agencies to accept it, or for enough of them to reconnect.
+    /// Seconds that a job must have been waiting before a notification is sent. The job may be waiting in the queue,
+    /// for agencies to accept it, or for enough agencies to reconnect.
     pub waits_seconds: u32,
-    /// Seconds that an agency is disconnected.
+    /// Seconds that an agency must have been disconnected before a notification is sent.
     pub away_seconds: u32,
 }
 

@@ -22,8 +22,9 @@ pub struct PortalConfig {
     /// PEM file with the certificate's private key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
-    /// The portal's public base URL, as in `https://portal.example.gov`. By default it is derived from `hosts` and
-    /// `listen`. It is required behind a proxy.
+    /// The portal's public base URL, as in `https://portal.example.gov`. If `certificate` is set, the default is
+    /// `https://` with the first entry of `hosts` and the port of `portal.listen`; otherwise it is `http://` with
+    /// `portal.listen`. This setting is required behind a reverse proxy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     /// Whether the catalogue can be browsed without signing in.

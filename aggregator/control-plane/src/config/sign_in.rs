@@ -16,17 +16,18 @@ const MAX_CERTIFICATE_HOURS: u32 = 168;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SignInConfig {
-    /// The provider's issuer URL, exactly as in its tokens. Users are identified by issuer and subject, so changing it
-    /// gives every user a new account.
+    /// The provider's issuer URL, exactly as in its tokens. Users are identified by issuer and subject, so changing
+    /// this setting gives every user a new account.
     pub issuer: String,
-    /// The client ID of this aggregator at the provider. Its redirect URI is the portal's address with `/sign-in/back`.
+    /// The client ID of this aggregator at the provider. The client's redirect URI is the portal's address followed by
+    /// `/sign-in/back`.
     pub client: String,
-    /// File with the client secret, readable only by the service's user. It is read at each sign-in. A public client
-    /// has none.
+    /// File with the client secret, readable only by the service's user. It is read at each sign-in. Omit this setting
+    /// for a public client, which has no secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_file: Option<PathBuf>,
-    /// File with the client's private key, in place of a secret (`private_key_jwt`): PEM, RSA, P-256 or P-384, readable
-    /// only by the service's user. It is read at each sign-in.
+    /// PEM file with the client's private key (RSA, P-256 or P-384), for authentication by `private_key_jwt` instead of
+    /// a client secret. The file must be readable only by the service's user. It is read at each sign-in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_key_file: Option<PathBuf>,
     /// The key ID (`kid`) of `client_key_file` at the provider, if the client has several keys.
@@ -38,16 +39,16 @@ pub struct SignInConfig {
     /// Scopes to ask for besides `openid`.
     #[serde(default = "default_scopes")]
     pub scopes: Vec<String>,
-    /// Assurance levels to ask for, which Login.gov requires. The ID token's `acr` has to be one of them, unless
-    /// `required_claims` has an entry for `acr`, which then replaces this check.
+    /// Assurance levels to request from the provider. Login.gov requires this setting. The ID token's `acr` claim has
+    /// to be one of these levels, unless `required_claims` has an entry for `acr`, which then replaces this check.
     #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "list_or_words")]
     #[schemars(with = "Vec<String>")]
     pub acr_values: Vec<String>,
     /// Claims that the ID token has to have, each with the accepted values, as in `{ hd = ["example.gov"] }`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub required_claims: BTreeMap<String, Vec<String>>,
-    /// The `prompt` of every sign-in: `login`, `select_account` or `consent`. Default: `login` after a sign-out in the
-    /// same browser, and none otherwise.
+    /// The OpenID Connect `prompt` parameter of every sign-in request: `login`, `select_account` or `consent`. By
+    /// default, `login` is sent after a sign-out in the same browser, and otherwise the parameter is omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
     /// The method for ending the user's session at a provider that has an `end_session_endpoint`.
@@ -60,15 +61,16 @@ pub struct SignInConfig {
     /// for a nested claim, as in `company.name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub organisation_claim: Option<String>,
-    /// Whether the provider's UserInfo endpoint is asked if the ID token lacks the groups, or an email address that
-    /// `people` needs.
+    /// Whether the provider's UserInfo endpoint is queried when the ID token lacks the groups claim, or lacks an email
+    /// address that is needed to look the user up in `people`.
     #[serde(default = "default_userinfo")]
     pub userinfo: bool,
-    /// The role that each group gives: `operator`, `researcher` or `auditor`. A person without a role cannot sign in.
+    /// Maps each group at the provider to the role of its members: `operator`, `researcher` or `auditor`. A person
+    /// without a role cannot sign in.
     #[serde(default)]
     pub roles: BTreeMap<String, String>,
-    /// Roles of individual users, by an email address that the provider has verified or by their subject. A subject
-    /// that contains `@` needs the prefix `sub:`.
+    /// Roles of individual users, keyed either by an email address that the provider has verified or by the user's
+    /// subject (the `sub` claim). A subject that contains `@` needs the prefix `sub:`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub people: BTreeMap<String, String>,
     /// The authentication method, such as `mfa`, that the `amr` claim must list for a user to sign in as an operator.
@@ -78,7 +80,7 @@ pub struct SignInConfig {
     /// long, but at most eight hours.
     #[serde(default = "default_hours")]
     pub certificate_hours: u32,
-    /// The contact shown to users who cannot sign in. Anyone who can reach the portal can read it.
+    /// The contact details shown to users who cannot sign in. Anyone who can reach the portal can read them.
     #[serde(default = "default_contact")]
     pub contact: String,
 }
@@ -135,8 +137,8 @@ impl SignInConfig {
             .collect()
     }
 
-    /// The roles of a person by their groups and by `people`, most privileged first. `email` is a verified address,
-    /// or empty.
+    /// Returns the roles that a person's groups and the `people` setting grant, most privileged first. `email` is a
+    /// verified address, or empty.
     pub fn roles_of_person(&self, subject: &str, email: &str, groups: &[String]) -> Vec<Role> {
         let is_assigned = |role: &Role| {
             self.people

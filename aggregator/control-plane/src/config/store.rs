@@ -15,15 +15,15 @@ pub struct StoreConfig {
     /// hosts are given, separated by commas, the one that accepts writes is used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub database: Option<String>,
-    /// A file with the database user's password. It must have mode 0600, or 0440 from systemd or Kubernetes. It is read
-    /// again when the server refuses a connection.
+    /// A file with the database user's password. It must have mode 0600, or 0440 if systemd or Kubernetes provides it.
+    /// It is read again when the server refuses a connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,
-    /// PEM certificate of the authority that issued the database's certificate. Default: the system's authorities.
-    /// Public authorities are trusted too.
+    /// PEM file with the certificate of the authority that issued the database server's certificate. It replaces the
+    /// system's trust store, which is the default. A built-in list of public authorities is trusted in either case.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
-    /// The certificate with which the aggregator authenticates to the database, PEM.
+    /// PEM file with the client certificate with which the aggregator authenticates to the database.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_cert: Option<PathBuf>,
     /// PEM file with the private key of `client_cert`. It needs the same permissions as `password_file`.
@@ -33,30 +33,35 @@ pub struct StoreConfig {
     /// database.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects: Option<String>,
-    /// The bucket's server, `https://HOST:PORT`. Default: `AWS_ENDPOINT_URL`, or else Amazon's endpoint for the region.
+    /// The URL of the bucket's S3 server, `https://HOST:PORT`. Default: the environment variable `AWS_ENDPOINT_URL_S3`,
+    /// else `AWS_ENDPOINT_URL`, else Amazon's endpoint for the region.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_endpoint: Option<String>,
-    /// The bucket's region. Default: `AWS_REGION`, or else `us-east-1`.
+    /// The bucket's region. Default: the environment variable `AWS_REGION`, else `AWS_DEFAULT_REGION`, else
+    /// `us-east-1`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_region: Option<String>,
-    /// A file, protected like `password_file`, with the lines `aws_access_key_id = ..` and
-    /// `aws_secret_access_key = ..`, and `aws_session_token = ..` if there is one. It is read for each request. If
-    /// neither this file nor a role is configured, the upper-case environment variables of the same names apply.
+    /// A file with the lines `aws_access_key_id = ..` and `aws_secret_access_key = ..`, and `aws_session_token = ..` if
+    /// the credentials include a session token. The file needs the same permissions as `password_file`, and is read for
+    /// each request. If this setting, `objects_role_arn` and `objects_token_file` are all omitted, the environment
+    /// variables `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN` are used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_credentials_file: Option<PathBuf>,
-    /// PEM certificate of the authority that issued the bucket server's certificate. The system's authorities are
-    /// trusted too.
+    /// PEM file with the certificate of the authority that issued the bucket server's certificate. The system's
+    /// authorities are trusted too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_ca: Option<PathBuf>,
-    /// A role to assume by web identity, `arn:aws:iam::ACCOUNT:role/NAME`. Default: `AWS_ROLE_ARN`, if there is no
-    /// access key.
+    /// The IAM role to assume with a web identity token, `arn:aws:iam::ACCOUNT:role/NAME`. Default: the environment
+    /// variable `AWS_ROLE_ARN`, unless an access key is used (see `objects_credentials_file`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_role_arn: Option<String>,
-    /// A file with the OpenID Connect token for `objects_role_arn`. Default: `AWS_WEB_IDENTITY_TOKEN_FILE`.
+    /// A file with the OpenID Connect token for `objects_role_arn`. Default: the environment variable
+    /// `AWS_WEB_IDENTITY_TOKEN_FILE`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_token_file: Option<PathBuf>,
-    /// The security token service (STS) for `objects_role_arn`. Default: `AWS_ENDPOINT_URL_STS`, else Amazon's STS for
-    /// the region if the bucket is Amazon's, or the bucket's server if `objects_token_file` is set.
+    /// The security token service (STS) for `objects_role_arn`. Default: the environment variable
+    /// `AWS_ENDPOINT_URL_STS`. If that is unset too, a bucket on Amazon S3 uses Amazon's STS for the region. Any other
+    /// bucket then uses its own server as the STS, which requires `objects_token_file` to be set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects_sts_endpoint: Option<String>,
     /// The server-side encryption that each write requests. Default: `aws:kms` if `objects_kms_key` is set, else the

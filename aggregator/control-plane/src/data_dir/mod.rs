@@ -72,7 +72,7 @@ impl DataDir {
         self.0.join("ca-key.pem")
     }
 
-    /// The key that signs protocol messages, PKCS#8 in hex.
+    /// The path of the key that signs protocol messages. The file holds hex-encoded PKCS#8.
     pub fn signing_key(&self) -> PathBuf {
         self.0.join("signing-key.hex")
     }

@@ -20,8 +20,8 @@ use crate::jobs::reasons;
 use crate::text::join_truncated;
 use crate::unix_now;
 
-/// Maximum number of jobs or studies that one note of a revocation's reply lists. The job and study lists and the audit
-/// log have all of them.
+/// Maximum number of jobs or studies that are named in one note of the reply to a revocation. The job list, the study
+/// list and the audit log show all affected ones.
 const MAX_NAMES_PER_NOTE: usize = 4;
 
 /// The number of hex digits in a study's short hash.
@@ -65,7 +65,7 @@ pub async fn issue_token(
     Ok(token)
 }
 
-/// Returns warnings for a token's issuer if the name is in use or was used before.
+/// Returns warnings for a token's issuer if the member's name is in use or was used before.
 ///
 /// # Errors
 /// If the store cannot be read.
@@ -301,7 +301,8 @@ mod tests {
         assert!(refused.unwrap_err().contains("ended on"));
         let refused = cancel(&store, &job_id, name, Some(&ada), &actor).await.map_err(to_message);
         assert!(refused.unwrap_err().contains("was submitted by researcher/ada (revoked "));
-        // The same text on the same day has the hash of the ended study, so the request is refused.
+        // A study with the same text, submitted on the same day, has the hash of the ended study, so the request is
+        // refused.
         let refused =
             submission::request_study(&store, STUDY, name, &actor).await.map_err(to_message);
         assert!(refused.unwrap_err().contains("change the title"));

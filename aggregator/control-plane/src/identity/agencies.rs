@@ -8,7 +8,7 @@ use tributary_wire::control::{AgencyReport, Serial};
 use crate::error::OperationError;
 use crate::unix_now;
 
-/// All agencies, each with its newest certificate that is valid.
+/// Returns all agencies, including revoked ones, each with its newest certificate that is neither expired nor revoked.
 ///
 /// # Errors
 /// If the store cannot be read.

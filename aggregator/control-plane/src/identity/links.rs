@@ -50,7 +50,7 @@ pub async fn issue_link(
     Ok(PortalLink { link: Zeroizing::new(format!("{address}/enter/{}", secret.reveal())) })
 }
 
-/// Consumes the link with this secret. Returns the member that it signs in, or `None` if it is invalid.
+/// Consumes the link with this secret. Returns the member that it signs in, or `None` if the link is invalid.
 ///
 /// # Errors
 /// From the store.

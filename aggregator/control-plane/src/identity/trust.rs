@@ -264,8 +264,8 @@ fn load_client_trust(
     Ok(clients)
 }
 
-/// Loads an agency's own authority, and returns any read error beside it. An unreadable file counts as empty, so no
-/// certificate from that authority is accepted.
+/// Loads an agency's own authority, and returns it together with the read error, if any. An unreadable file counts as
+/// empty, so no certificate from that authority is accepted.
 fn load_foreign_authority(
     dir: &DataDir,
     pki: &PkiConfig,

@@ -59,7 +59,8 @@ pub struct JobMatches {
     pub jobs: Vec<JobStatus>,
     /// The number of matching jobs.
     pub matching: usize,
-    /// The number of all jobs. Retired jobs count only if the filter includes them.
+    /// The total number of jobs, whether or not they match the filter. Retired jobs count only if the filter includes
+    /// them.
     pub total: usize,
 }
 

@@ -14,8 +14,8 @@ const NOTE_THRESHOLD_BYTES: u64 = 1 << 30;
 pub struct ResourceEstimate {
     /// Peak memory.
     pub memory: u64,
-    /// Disk for the newest model state and the sums of all rounds, plus the database's write-ahead log and the scratch
-    /// files.
+    /// Disk space for the newest model state and the sums of all rounds, plus the database's write-ahead log and the
+    /// scratch files.
     pub disk: u64,
 }
 
@@ -98,8 +98,8 @@ mod tests {
             default_optimiser.0, adam.0
         );
         assert!(guide.contains(&text), "{text}");
-        // The guide's disk figure includes 8 bytes for two copies of the sum on its way into the database. It lists
-        // the 4 bytes per upload separately.
+        // The disk figure in `docs/central/jobs.md` includes 8 bytes for two copies of the sum on its way into the
+        // database. It lists the 4 bytes per upload separately.
         let text = format!(
             "| disk | {} bytes ({} in total with Adam",
             default_optimiser.1 + 8,

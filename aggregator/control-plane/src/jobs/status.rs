@@ -83,15 +83,15 @@ pub struct JobStatus {
     pub waiting_for: Vec<String>,
     /// Agencies that are not connected.
     pub missing: Vec<String>,
-    /// Agencies that are connected and take no part at the moment, each with the reason.
+    /// Agencies that are connected but currently do not participate in the job, each with the reason.
     pub sits_out: BTreeMap<String, String>,
     /// Agencies whose contributions are in the sum of the last certified round.
     pub survivors_last: Vec<String>,
     /// Agencies that were offered the job and have not responded yet.
     #[serde(default)]
     pub asked: Vec<String>,
-    /// The jobs ahead of a waiting job, running jobs first. Jobs that are waiting for an absent agency do not block
-    /// this job.
+    /// The jobs ahead of a waiting job, running jobs first. The list includes jobs that are waiting for a disconnected
+    /// agency, although they do not block this job.
     #[serde(default)]
     pub before: Vec<String>,
     /// Whether the job is on hold.
@@ -100,7 +100,7 @@ pub struct JobStatus {
     /// Whether the job is retired, which hides it from lists by default.
     #[serde(default)]
     pub retired: bool,
-    /// When the job's log, sums and model were moved to an archive, if they were.
+    /// When the job's log, sums and model were moved to an archive; `None` if the job is not archived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_at: Option<String>,
     /// The job's stored values (such as `sum of round 3`) whose data in the object store is missing or changed.
@@ -111,7 +111,7 @@ pub struct JobStatus {
     pub from_job: Option<String>,
     /// The fairness results; see [`Fairness`]. Present only for a finished job that compares groups, and never in
     /// lists.
-    // Untyped, so that additions by newer software cannot make the whole status unreadable.
+    // The value is untyped JSON, so that additions by newer software cannot make the whole status unreadable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fairness: Option<Value>,
     /// The job file. Present only together with `fairness`.

@@ -21,7 +21,7 @@ pub struct StoredJob {
     spec: OnceLock<Result<JobSpec, DamagedJob>>,
 }
 
-/// A stored job whose specification cannot be read, from its file or from its manifest.
+/// A stored job whose specification can be read neither from its job file nor from its manifest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the stored file of job {job} cannot be read: {problem}. If newer software wrote it, update this aggregator; \

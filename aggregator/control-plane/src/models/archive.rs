@@ -2,7 +2,7 @@
 //!
 //! The folder holds the output of `aggregator job export`, plus `job.json`. It is verified as an auditor would verify
 //! it before anything is removed from the store. The model is not written, because replaying the sums rebuilds it byte
-//! for byte. Only evidence that fails verification gets a copy of the last certified model state.
+//! for byte. A copy of the last certified model state is added to the folder only if the evidence fails verification.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -113,7 +113,8 @@ pub fn check_archivable(job: &StoredJob) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Brings an archived job back from its evidence, which is in `from` or else where it was written.
+/// Restores an archived job from its evidence. The evidence is read from `from` if that is given, and otherwise from
+/// the folder to which the job was archived.
 ///
 /// # Errors
 /// If the job is not archived, or the evidence does not verify or is not what was archived. An archived job then stays

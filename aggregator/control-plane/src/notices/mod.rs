@@ -24,7 +24,7 @@ use crate::audit::{Actor, SERVICE};
 use crate::config::{Config, NOTICE_KINDS};
 use crate::data_dir::DataDir;
 
-/// Delay before the start is retried after a store error.
+/// Delay before the task tries again to start after a store error.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Runs the task until it is dropped, which is safe at any moment: the next run, in any process, resumes from the

@@ -1,5 +1,5 @@
 //! Detects events that the audit log lacks: changes without an entry, for example after a crash, and conditions (a
-//! waiting job, a disconnected agency or an expiring certificate) that have lasted long enough.
+//! waiting job, a disconnected agency or an expiring certificate) that are due for a notification.
 //!
 //! The start times of conditions are not persisted, so after a restart an agency has the full `away_seconds` to
 //! reconnect before its absence is logged.
@@ -36,7 +36,7 @@ pub(super) struct EventWatcher {
     service: Actor,
     /// The current conditions by deduplication key, each with the event and the time of its first observation.
     observed_conditions: BTreeMap<String, (AuditEvent, Instant)>,
-    /// Certified rounds of each open job at the last check.
+    /// The number of certified rounds of each open job at the last check.
     rounds: BTreeMap<String, u32>,
 }
 

@@ -67,7 +67,7 @@ pub struct MailStatus {
 /// From the store.
 pub async fn inbox(store: &Store, has_mailer: bool, member: &str) -> Result<Inbox, StoreError> {
     let item = |Notification { at, kind, subject, agency, text, .. }| {
-        // Only notifications about studies have an agency, so an empty one means that the subject is a job.
+        // Only notifications about studies have an agency, so an empty agency name means that the subject is a job.
         let (job, study) =
             if agency.is_empty() { (Some(subject), None) } else { (None, Some(subject)) };
         Item { at: format_utc(at), kind, job, study, text }

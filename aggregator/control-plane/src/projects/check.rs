@@ -38,9 +38,9 @@ pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, Opera
     Ok(if missing.is_empty() { Vec::new() } else { vec![note] })
 }
 
-/// Checks a study against its project, and limits its end date to the project's. A study without agencies gets the
-/// project's agencies. If it has no project and some datasets are hidden, it gets the agencies whose dataset the
-/// requester can see, so that no other agency receives the study.
+/// Checks a study against its project, and limits its end date to the project's. A study that names no agencies is
+/// addressed to the project's agencies. If such a study has no project and some datasets are hidden, it is addressed to
+/// the agencies whose dataset the requester can see, so that no other agency receives the study.
 ///
 /// # Errors
 /// As [`check_job`].

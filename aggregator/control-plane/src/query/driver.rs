@@ -26,7 +26,7 @@ pub enum QueryError {
     Project(OperationError),
 }
 
-/// The aggregator as one user sees it: over gRPC for a command, on the store for the portal.
+/// One user's access to the aggregator. A command uses gRPC, and the portal accesses the store directly.
 pub trait QueryBackend {
     /// The error that the user is shown.
     type Error: From<QueryError>;
@@ -58,7 +58,7 @@ pub trait QueryBackend {
         spec: &JobSpec,
     ) -> impl Future<Output = Result<String, Self::Error>> + Send;
 
-    /// Called when the query goes into a project that the user did not name.
+    /// Called when the query is assigned to a project that the user did not name.
     fn on_default_project(&mut self, _project: &ProjectStatus) {}
 }
 
@@ -72,8 +72,8 @@ pub struct QueryRequest<'a> {
     pub person: Option<Person>,
     /// A hash prefix of the study under which the query runs.
     pub study: Option<&'a str>,
-    /// The project's name, or the string `"none"` to run outside any project. The default is the study's project or,
-    /// failing that, the user's only project with the dataset.
+    /// The project's name, or the string `"none"` to run outside any project. The default is the study's project.
+    /// Failing that, if exactly one of the user's open projects has the dataset, that project is used.
     pub project: Option<&'a str>,
 }
 

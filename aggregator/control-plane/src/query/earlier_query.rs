@@ -20,8 +20,9 @@ pub struct EarlierQuery {
     pub is_done: bool,
 }
 
-/// Searches `jobs`, given oldest first, for a finished or active job with the same query. It tries all eligible
-/// agencies and then the connected ones, each also without agencies that refused earlier.
+/// Searches `jobs`, given oldest first, for a finished or active job with the same query. It looks first for a job over
+/// all eligible agencies, and then for one over only the connected agencies. If an agency refused such a job, it also
+/// looks for a job without that agency.
 pub fn find_earlier_query(prepared: &PreparedQuery, jobs: &[JobStatus]) -> Option<EarlierQuery> {
     let all_eligible = prepared.agencies.iter().map(|agency| agency.name.clone()).collect();
     [all_eligible, prepared.connected_agencies()]

@@ -30,9 +30,9 @@ pub const DEFAULT_NOISE: f64 = 20.0;
 pub enum Noise {
     /// The noise multiplier: the noise's standard deviation divided by the sensitivity.
     Multiplier(f64),
-    /// The noise at which a count is accurate to this many rows with 95 % probability.
+    /// The noise at which a count differs from the true count by at most this many rows with 95 % probability.
     CountAccuracy(f64),
-    /// The least noise with which all rounds of an analysis cost this epsilon.
+    /// The least noise with which all rounds of an analysis together cost at most this epsilon.
     Epsilon(f64),
 }
 
@@ -298,7 +298,7 @@ impl PreparedQuery {
         Ok(self)
     }
 
-    /// Returns the same analysis with the least noise at which it costs this epsilon.
+    /// Returns the same analysis with the least noise at which it costs at most this epsilon.
     fn calibrated_for(mut self, epsilon: f64) -> anyhow::Result<Self> {
         let connected = self.connected_agencies();
         self.query.noise_multiplier =
@@ -367,8 +367,8 @@ impl PreparedQuery {
 }
 
 impl PrivacyUnit {
-    /// Returns `Persons` if a person column is named, and otherwise `Rows`. Fails if most cards protect persons and no
-    /// person column is named.
+    /// Returns `Persons` if a person column is named, and otherwise `Rows`. Fails if most cards give the person as the
+    /// privacy unit and no person column is named.
     fn from_cards(
         dataset: &str,
         cards: &[(&Entry, &DatasetCard)],

@@ -74,7 +74,8 @@ impl Index {
         }
     }
 
-    /// Returns the score of each entry that contains all words, by position, or `None` for an empty search.
+    /// Returns the score of each entry that contains all words, keyed by the entry's position, or `None` for an empty
+    /// search.
     fn scores(&self, words: &str) -> Option<BTreeMap<usize, u32>> {
         let mut total_scores: Option<BTreeMap<usize, u32>> = None;
         for word in search_terms(words) {

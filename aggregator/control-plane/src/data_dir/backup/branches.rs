@@ -21,9 +21,10 @@ pub struct Branches {
 }
 
 impl Branches {
-    /// Splits a copy. Returns `None` if it contains no restore, if a line's signature is invalid, if a line's
-    /// predecessor in the hash chain is missing, or if a branch begins with anything but a restore. Lines may be
-    /// repeated, because the aggregator resends some entries after a restore.
+    /// Splits a copy of the audit log into its current branch and its lost entries. Returns `None` if it contains no
+    /// restore, if a line's signature is invalid, if a line's predecessor in the hash chain is missing, or if a branch
+    /// begins with anything but a restore. Lines may be repeated, because the aggregator resends some entries after a
+    /// restore.
     pub fn split(lines: &[String], key: &VerifyingKey) -> Option<Self> {
         let mut entries: Vec<(Entry, &String)> = Vec::new();
         let mut by_hash = HashMap::new();

@@ -65,8 +65,8 @@ fn parts(dir: &DataDir, is_rotating: bool) -> Vec<BackupPart> {
     parts
 }
 
-/// Makes a backup of a data directory; the service may run meanwhile. With `base`, an earlier backup or a folder of
-/// backups, it is incremental where that is possible.
+/// Makes a backup of a data directory; the service may run meanwhile. If `base` (an earlier backup or a folder of
+/// backups) is given and usable, the backup is incremental.
 ///
 /// # Errors
 /// If `out` exists already, or reading or writing fails. No partial backup is left behind.
@@ -156,8 +156,8 @@ pub async fn restore(file: &Path, dir: &DataDir, keys: Option<&Path>) -> anyhow:
     restored
 }
 
-/// Lists the files to restore. If the backup was made during a CA rotation that the directory has since finished, the
-/// directory keeps its authority.
+/// Lists the files to restore. If the backup was made during a CA rotation that has since finished, the directory's
+/// current certificate authority is kept.
 fn parts_to_restore(dir: &DataDir, contents: &Contents) -> Vec<BackupPart> {
     let current_ca_hash = std::fs::read(dir.path().join("ca.pem")).ok().map(|pem| sha256(&pem));
     let next_ca_hash = contents.files.get(NEXT_AUTHORITY).map(|item| &item.sha256);

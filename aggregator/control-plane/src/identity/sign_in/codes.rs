@@ -136,8 +136,8 @@ pub async fn issue_code(store: &Store, machine: &str) -> anyhow::Result<DeviceAu
     }
 }
 
-/// Answers a command's poll. An approved command receives a token, once, for the service at `aggregator`, whose
-/// certificate is issued by `authority`.
+/// Answers a command's poll. An approved command receives an enrolment token, only once. The token is for the service
+/// at the address `aggregator`, whose certificate is issued by the authority with the fingerprint `authority`.
 ///
 /// # Errors
 /// From the store, or if no token can be made.

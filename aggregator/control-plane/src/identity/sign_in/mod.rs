@@ -16,7 +16,7 @@ use crate::config::{Config, SignInConfig};
 
 pub use tributary_daemon::sign_in::{CALLBACK_PATH, Claims, Refusal, Secret, limits};
 
-/// The client of the provider, with the aggregator's rules about roles.
+/// The OpenID Connect client, with the aggregator's rules for granting roles.
 pub struct SignIn {
     /// The OpenID Connect client.
     pub provider: RelyingParty,

@@ -35,9 +35,9 @@ pub struct SignedInUser {
     pub operator_refusal: Option<Refusal>,
 }
 
-/// Signs a user in, in the requested role or else in the most privileged one. Sessions and certificates of lost roles
-/// end, even if the sign-in is refused. The caller ends the jobs and studies that depend on a lost role with
-/// `membership::end_lost_work`.
+/// Signs a user in, in the requested role or else in the most privileged one. Sessions and certificates for roles that
+/// the user no longer holds are invalidated, even if the sign-in is refused. The caller ends the jobs and studies that
+/// depend on a lost role with `membership::end_lost_work`.
 ///
 /// The audit log is append-only, so refusals are logged only for known users, once a day per reason.
 ///

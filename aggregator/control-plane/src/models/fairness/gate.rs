@@ -44,7 +44,8 @@ pub(super) async fn with_stored_facts(
     Ok(Fairness { waiver, earlier: earlier_model_count, ..results })
 }
 
-/// Checks that a job's model may be exported. Returns its fairness results, or `None` if it compares no groups.
+/// Checks that a job's model may be exported. Returns its fairness results, or `None` if the job has no fairness
+/// evaluation.
 ///
 /// # Errors
 /// With the failed criteria and the remedy, or from the store.

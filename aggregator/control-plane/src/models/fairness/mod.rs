@@ -26,9 +26,9 @@ use crate::view::View;
 /// Limits concurrent computations of fairness results. They are CPU-intensive, and must not starve running rounds.
 static COMPUTATION_PERMITS: Semaphore = Semaphore::const_new(2);
 
-/// Loads a job's fairness results and any waiver of its fairness gate, or returns `None` if the job compares no groups.
-/// The model state may be gigabytes, so it is read only for small models whose attribution (each agency's estimated
-/// influence on the gap between groups) needs the clip norm.
+/// Loads a job's fairness results and any waiver of its fairness gate, or returns `None` if the job has no fairness
+/// evaluation. The model state may be gigabytes, so it is read only for small models whose attribution (each agency's
+/// estimated influence on the gap between groups) needs the clip norm.
 ///
 /// # Errors
 /// From the store.
@@ -59,7 +59,7 @@ async fn clip_factor(store: &Store, id: &str, plan: &Plan) -> Result<Option<f64>
 
 /// Loads the fairness results if `member` may see them. If the job belongs to a study, its results, like its model, are
 /// hidden from researchers other than the job's submitter and the study's requester. Returns `None` for hidden results,
-/// and while an unfinished job has not compared its groups yet.
+/// and while an unfinished job has not run its fairness evaluation yet.
 ///
 /// # Errors
 /// If what is stored cannot be read, or from the store.

@@ -121,8 +121,8 @@ fn keep_rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
     })
 }
 
-/// Returns a group's negative and positive counts, clamped because noise can push one above the total. Fails if either
-/// is indistinguishable from noise, since the rates divide by it.
+/// Returns a group's negative and positive counts, clamped because noise can make a count exceed the group's total.
+/// Fails if either is indistinguishable from noise, since the rates divide by it.
 fn counts(group: &GroupFigure) -> anyhow::Result<[f64; 2]> {
     let GroupFigure { name, records, positives, figures } = group;
     let positives = positives.clamp(1.0, records.max(1.0));

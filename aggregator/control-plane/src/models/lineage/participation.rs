@@ -74,7 +74,7 @@ impl RoundParticipation {
         self.rounds.last().copied()
     }
 
-    /// Returns the number of rounds before `end`, and each agency's rounds among them.
+    /// Returns the number of rounds before round `end` and, for each agency, which of those rounds it took part in.
     pub fn rounds_before(&self, end: u32) -> (u32, BTreeMap<&str, &[u32]>) {
         fn until(rounds: &[u32], end: u32) -> &[u32] {
             rounds.split_at(rounds.partition_point(|round| *round < end)).0

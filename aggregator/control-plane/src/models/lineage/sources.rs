@@ -25,8 +25,8 @@ pub async fn load_statements(store: &Store, job: &str) -> Result<Vec<SignedSourc
     Ok(statements)
 }
 
-/// Loads the withdrawals of the datasets in this manifest. One that is signed with a key other than the roster's is
-/// omitted, because it could not be verified against the job.
+/// Loads the withdrawals of the datasets in this manifest. A withdrawal that is signed with a key other than the
+/// agency's key in the job's roster is omitted, because it could not be verified against the job.
 ///
 /// # Errors
 /// From the store, or if the manifest is malformed.

@@ -49,7 +49,8 @@ struct Packer {
 }
 
 impl Packer {
-    /// Returns a chunk with any header before it and padding after it.
+    /// Returns a chunk's data, preceded by the tar header if it is a file's first chunk, and followed by padding if it
+    /// is the last.
     fn pack(&mut self, chunk: FileChunk) -> anyhow::Result<Bytes> {
         let mut out = Vec::with_capacity(chunk.data.len() + 2 * BLOCK_BYTES as usize);
         if self.remaining == 0 {

@@ -1,8 +1,8 @@
 //! Adjusts a draft job's model family, epsilon, delta, rounds and secure aggregation thresholds to the agencies'
 //! published policy limits, the study and the project.
 //!
-//! The result is checked with the same [`forecast`] as a submitted job. Agencies that no setting satisfies are
-//! reported.
+//! The result is checked with the same [`forecast`] as a submitted job. Agencies that would still refuse the adjusted
+//! job are reported.
 
 use std::collections::BTreeMap;
 
@@ -262,7 +262,8 @@ impl<'a> AdjustableSettings<'a> {
         Ok((spec, plan.map_err(|error| format!("no job fits the agencies' limits: {error}"))?))
     }
 
-    /// Leaves out the features that the study does not name. Returns a warning if the job has to read other columns anyway.
+    /// Leaves out the features that the study does not name. Returns a warning if the job still needs columns that the
+    /// study does not name.
     fn keep_to_study_columns(&self, draft: &mut Draft, text: &str) -> Result<Vec<String>, String> {
         let Some(status) = self.scope.named_study() else { return Ok(Vec::new()) };
         let mut uncovered =
@@ -347,8 +348,8 @@ impl<'a> AdjustableSettings<'a> {
         is_lowered
     }
 
-    /// Lowers the training rounds to the tightest limit that still allows at least one training round. Returns whether
-    /// they changed.
+    /// Lowers the number of training rounds to the tightest limit that still allows at least one training round.
+    /// Returns whether the number changed.
     fn shrink_rounds(&mut self, spec: &JobSpec, plan: &Plan) -> bool {
         let scaled = |limits: &Limits| {
             u64::from(spec.training.rounds) * u64::from(limits.max_rounds) / u64::from(plan.rounds)
@@ -382,7 +383,8 @@ fn allowances(request: &DraftRequest, scope: &Scope<'_>) -> Vec<Allowance> {
     study.into_iter().chain(project).collect()
 }
 
-/// Returns thresholds that satisfy every limit attainable with this many agencies, or `None` if the defaults do.
+/// Returns thresholds that satisfy every limit attainable with this many agencies, or `None` if the default thresholds
+/// already satisfy those limits.
 fn thresholds(limits: &[Limits], agencies: usize) -> Option<SecureAggregationSpec> {
     let (defaults, n) =
         (SecureAggregationSpec::for_agencies(agencies), u16::try_from(agencies).ok()?);

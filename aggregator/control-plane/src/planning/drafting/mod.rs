@@ -37,15 +37,16 @@ pub struct DraftRequest {
     pub dataset: String,
     /// The column to predict.
     pub target: String,
-    /// The column with each record's follow-up time. The target then indicates an event, and the job learns the time
-    /// until that event.
+    /// The column with each record's follow-up time. The target column then states whether an event occurred, and the
+    /// job learns the time until that event.
     pub duration: Option<String>,
     /// With `duration`, the value of the target that means that the event happened.
     pub event: Option<String>,
     /// The class whose probability is predicted. The default is the value that means yes (such as `yes` or `true`), or
     /// else the second value on the dataset cards.
     pub positive: Option<String>,
-    /// The target's kind, if its bounds or values are ambiguous.
+    /// The type of the target column. Needed if the column's bounds or values on the dataset cards fit more than one
+    /// type.
     pub kind: Option<Kind>,
     /// For a count target, the column with the exposure, such as the observation time.
     pub exposure: Option<String>,
@@ -57,7 +58,7 @@ pub struct DraftRequest {
     /// selects the default of 2, lowered as needed to fit the agencies' policies and budgets, the study and the
     /// project.
     pub epsilon: Option<EpsilonTarget>,
-    /// The only columns that may be features; all if it is empty.
+    /// The only columns that may be features. An empty list allows all columns.
     pub columns: Vec<String>,
     /// Whether records are held out to measure the model during training.
     pub learning_curve: bool,
@@ -70,13 +71,14 @@ pub struct DraftRequest {
 /// The options of a job that tunes a pretrained language model.
 #[derive(Debug, Clone, Default)]
 pub struct Tuning {
-    /// The pretrained language model to fine-tune on the text in the target column: a name on the Hugging Face hub, or
-    /// a folder.
+    /// The pretrained language model to fine-tune on the text in the target column. The value is a name on the Hugging
+    /// Face hub, or a folder.
     pub base: Option<String>,
-    /// With `base`, the target holds answers to this prompt, which has columns in braces: "Summarize: {report}".
+    /// With `base`, the prompt to which the target column holds the answers. A column name in braces is replaced by the
+    /// record's value, as in "Summarize: {report}".
     pub prompt: Option<String>,
-    /// With `base`, the target holds conversations. A target column called "messages" is read as conversations even if
-    /// this is false.
+    /// With `base`, whether the target column holds conversations. A target column called "messages" is read as
+    /// conversations even if this is false.
     pub conversations: bool,
     /// With `base`, the maximum number of tokens per record. The default: 256, or 512 for conversations.
     pub context: Option<u32>,
@@ -340,7 +342,7 @@ fn decisions(draft: &Draft, other_kind: Option<&str>) -> Vec<Decision> {
     draft.target.decisions(&draft.column, other_kind).into_iter().chain(left_out).collect()
 }
 
-/// Returns the reason, if any, why a dataset cannot take part.
+/// Returns the reason, if any, why an agency's dataset cannot be used in the job.
 fn exclusion_reason(card: &DatasetCard, request: &DraftRequest) -> Option<String> {
     let target =
         |(name, _): &(&String, &ColumnCard)| name.to_lowercase() == request.target.to_lowercase();

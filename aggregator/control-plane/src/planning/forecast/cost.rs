@@ -75,7 +75,8 @@ fn cost(privacy: &JobPrivacy, terms: &AccountTerms) -> Option<Spent> {
         rdp.push((*part, per_release * f64::from(*count)));
         gaussian.push((*part, price.map_or(UNPRICED, |price| price.total_for(*count))));
     }
-    // No privacy unit is both trained on and held out, so only the larger of these two parts' totals counts.
+    // No privacy unit is both trained on and held out, so only the larger of the total cost on the training data and
+    // the total cost on the held-out data counts.
     let sum = |costs: &[(Part, f64)]| Part::max_total_cost(costs, |sum, cost| sum + cost);
     Some(Spent { rdp: sum(&rdp), gaussian: sum(&gaussian) })
 }

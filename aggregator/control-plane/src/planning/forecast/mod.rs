@@ -47,8 +47,8 @@ pub struct Finding {
     pub agency: String,
     /// The limit, the job's value and the remedy.
     pub text: String,
-    /// False if the agency may accept the job all the same: the finding is an estimate, or the agency's published
-    /// limits may be outdated.
+    /// False if the agency might still accept the job: the finding is an estimate, or the agency's published limits may
+    /// be outdated.
     pub is_certain: bool,
     /// If a smaller epsilon would avoid the refusal, the approximate factor to multiply the job's epsilon by.
     pub epsilon_factor: Option<f64>,
@@ -136,8 +136,8 @@ fn privacy_unit_mismatch(spec: &JobSpec, entry: &Entry) -> Option<String> {
         Unit::Person => "person",
         Unit::Silo => "silo",
     };
-    // A budget per text window is not checked, because whether a job uses that privacy unit depends on the manifest
-    // version.
+    // A budget whose privacy unit is the text window is not checked, because whether a job uses that privacy unit
+    // depends on the manifest version.
     (spec.privacy.mode.is_private() && budget_unit != job_unit && budget_unit != "window").then(
         || {
             format!(
