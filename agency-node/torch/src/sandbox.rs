@@ -177,7 +177,8 @@ mod tests {
         }
     }
 
-    /// An ordinary file stands in for the GPU's device file.
+    /// An ordinary file stands in for the GPU's device file. The write to `comm` imitates NVIDIA's driver, which names
+    /// its threads that way.
     #[test]
     fn with_a_gpu_its_files_and_libraries_stay_open_and_the_data_directory_does_not() {
         let dir = tempfile::tempdir().unwrap();

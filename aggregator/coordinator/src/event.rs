@@ -52,8 +52,8 @@ pub struct Capacity {
     /// The number of concurrent uploads, each of which is kept in scratch space until it is complete. If uploads stall,
     /// further uploads are admitted, up to `3 * uploads` in total.
     pub uploads: NonZeroUsize,
-    /// More than `uploads` nodes may upload concurrently as long as their vectors total at most this many bytes,
-    /// because each batch of uploads costs a round trip.
+    /// More than `uploads` nodes may upload concurrently as long as their vectors total at most this many bytes. This
+    /// saves the round trips that admitting small uploads a few at a time would cost.
     pub small_upload_bytes: u64,
 }
 

@@ -45,8 +45,8 @@ impl Gathering {
         &self.spec
     }
 
-    /// Records that an agency is connected, with its declared record count and newest manifest version. Software that
-    /// supports only version 1 reports 0.
+    /// Records that an agency is connected, with its declared record count and newest manifest version.
+    /// `manifest_version` is 0 for software that supports only version 1.
     pub fn mark_present(&mut self, agency: &str, declared_records: u64, manifest_version: u32) {
         if declared_records > 0 && self.spec.agencies.iter().any(|a| a == agency) {
             let max_version = manifest_version.clamp(1, MANIFEST_VERSION);

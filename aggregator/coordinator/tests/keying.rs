@@ -67,7 +67,8 @@ fn an_agency_that_leaves_again_and_again_does_not_keep_the_others_from_beginning
         assert!(entries.iter().all(|e| e["text"] == "left during key agreement"));
         entries.len()
     };
-    // The agency's fourth disconnection is logged, but later ones are not.
+    // After three restarts, the key agreement continues without the agency. A departure is logged once per key
+    // agreement, so the fourth is logged, but the fifth and sixth are not.
     for _ in 0..3 {
         f.disconnect(3);
         f.connect(3);

@@ -17,7 +17,7 @@ impl JobPrivacy {
         Self { others: Vec::new(), main, delta, accountant: Accountant::default() }
     }
 
-    /// Each kind of release, in the order in which costs are added up and statements name them.
+    /// Each kind of release, in the order in which costs are added up and the privacy statement lists them.
     pub fn releases(&self) -> impl Iterator<Item = &ReleaseSeries> {
         self.others.iter().chain([&self.main])
     }

@@ -72,7 +72,7 @@ impl ProgressFormat {
     /// Starts an indicator for secure rounds. The bar ticks from the start, because many agencies take a while to
     /// accept the job and agree on keys.
     pub fn rounds(self, count: u32) -> Progress {
-        let template = "{bar:32.blue} round {pos} of {len}  {msg}  {elapsed} (left {eta})";
+        let template = "{bar:32.blue} round {pos} of {len}  {msg}  {elapsed} ({eta} left)";
         let progress = self.begin(Some(count), template);
         progress.set_message("agencies check the job and agree on keys");
         progress

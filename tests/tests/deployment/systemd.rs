@@ -54,7 +54,8 @@ fn units_are_valid_and_expose_no_more_than_the_guides_say() {
     }
 }
 
-/// Benchmarks, simulations and installed services must use the same allocator settings.
+/// The node's unit and `cargo xtask bench` must use the allocator settings of simulations. The aggregator's unit has
+/// its own settings, which `large_model.py` must use too.
 #[test]
 fn units_and_benchmarks_set_the_allocator_as_simulations_do() {
     let (name, value) = tributary_process::ALLOCATOR;

@@ -18,7 +18,8 @@ use crate::support::ui;
 /// Maximum number of tests in a batch.
 const MAX_BATCH_SIZE: usize = 12;
 
-/// The package whose tests start whole federations. They run first, each in its own batch.
+/// The package of the federation tests, which are end-to-end tests that start whole federations. They run first, each
+/// in its own batch.
 pub(super) const END_TO_END_PACKAGE: &str = "tributary-tests";
 
 /// Packages with long, compute-bound tests. They run right after the end-to-end tests, so that no long test is left
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn only_compute_bound_batches_run_beside_federation_tests() {
+    fn extra_thread_takes_compute_bound_batches_only_while_federation_tests_are_queued() {
         let programs =
             [END_TO_END_PACKAGE, "simulate", "simulate", "tributary-transport"].map(|package| {
                 Program { package: package.into(), path: "p".into(), folder: "f".into() }

@@ -19,8 +19,8 @@ impl Contribution for Training {
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         let RoundInput { operation, job, data, persons, unit_count: units, state, .. } = *input;
         let sample: Vec<u32> = match (&operation.local, operation.release()) {
-            // Local training with differential privacy has the agency as its privacy unit, so the agency trains on all
-            // its records.
+            // Local training with differential privacy has the agency as its privacy unit, so the agency does not
+            // sample, and trains on all records that are not held out.
             (Some(_), Some(_)) => input.retain_release_subset((0..units as u32).collect()),
             _ => input.sample()?,
         };

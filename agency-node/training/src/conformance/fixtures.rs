@@ -240,7 +240,7 @@ impl Case {
         sum.expect("the trainer should accept valid input")
     }
 
-    /// Returns the predicted probabilities or, if the model predicts values of its input row instead of a label, each
+    /// Returns the trainer's predictions or, if the model predicts values of its input row instead of a label, each
     /// row's mean squared error.
     pub(super) fn predict(&mut self, records: &Records) -> Vec<f32> {
         let rows = records.batch().rows();

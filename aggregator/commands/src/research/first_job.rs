@@ -100,7 +100,8 @@ impl From<JobOptions> for DraftRequest {
     }
 }
 
-/// Prints the job file on standard output, and notes about the job on standard error.
+/// Prints the job file on standard output, and notes about the job on standard error. `study` is a study's hash, or
+/// `none` to ignore the caller's studies (`--study` shares the reserved word [`NO_PROJECT`] with `--project`).
 pub(super) async fn run(
     mut client: Client,
     request: &DraftRequest,

@@ -144,7 +144,7 @@ fn category_lists_are_inferred_as_numeric_or_boolean() {
     assert!(Column::is_boolean(query.columns["late"].values()));
 }
 
-/// Different spellings merge into one value, and a new agency does not change the others' values.
+/// Different spellings of a category value, such as `male` and `MALE` or `1` and `01`, merge into one value.
 #[test]
 fn spellings_of_a_category_value_are_merged() {
     let card = |sex: &str, stage: &str| {
@@ -167,7 +167,8 @@ fn spellings_of_a_category_value_are_merged() {
     assert_eq!(query.columns["stage"], Column::Number { min: 1.0, max: 3.0 });
 }
 
-/// One card's values never exclude another agency or merge two of its codes.
+/// One card's value list never excludes another agency from the query, or merges two codes that another card
+/// distinguishes, such as `01001` and `1001`.
 #[test]
 fn one_cards_value_list_does_not_alter_the_others() {
     let merged_column = |lists: &[&str]| {

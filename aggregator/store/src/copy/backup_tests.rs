@@ -62,7 +62,7 @@ async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
             if has_objects {
                 store = with_folder(store, dir.path()).await;
             }
-            for job in ["still", "running", "ending", "archived"] {
+            for job in ["unchanged", "running", "ending", "archived"] {
                 train(&store, job, 0..3).await;
             }
             append_audit_line(&store, 0, "first").await;

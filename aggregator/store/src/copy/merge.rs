@@ -39,7 +39,8 @@ impl BackupIndex {
         merged
     }
 
-    /// Checks that the merged database has the jobs, log lengths and round counts that this index lists.
+    /// Checks that the merged database has the jobs, round counts, job log lengths (`record`) and audit log length
+    /// (`own_record`) that this index lists.
     async fn check_lengths(&self, tx: &mut Transaction) -> Result<(), StoreError> {
         let select = format!("SELECT id, {JOB_LENGTHS_SQL} FROM job ORDER BY id");
         let found = query_as::<(String, u64, u64)>(select).fetch_all(&mut *tx).await?;

@@ -20,7 +20,8 @@ const SELECT_JOB_LIST: &str =
 pub struct Topic {
     /// The dataset.
     pub dataset: String,
-    /// The query text or the job's purpose.
+    /// For a query, a description in words that is generated from the compiled query. For any other job, the
+    /// `description` in its specification.
     pub purpose: String,
 }
 

@@ -14,7 +14,8 @@ use sqlx::{AssertSqlSafe, Connection as _, Row as _, TypeInfo as _, ValueRef as 
 
 use super::{Row, Statement, StatementResult, Value};
 
-/// Maximum wait for another process's write. One step of the largest model writes several gigabytes.
+/// Maximum wait for another process's write. A commit that stores a round of the largest model writes several
+/// gigabytes.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) fn options(path: &Path) -> SqliteConnectOptions {

@@ -123,7 +123,8 @@ fn describe(section: Section, calibration: &Calibration) -> Section {
         PredictionKind::Binary => "the outcome's rate for every record",
         PredictionKind::Classes => "the class shares for every record",
         PredictionKind::TopClass => {
-            // The wording is fixed. "Not counted" means that the evaluation does not measure the class shares.
+            // Stored cards contain this wording, so it must not change. "Not counted" means that the evaluation does
+            // not measure the class shares.
             "equal probabilities for all classes; the class shares would do at least as well, but are not counted"
         }
         PredictionKind::Event => "the same hazards for every record",

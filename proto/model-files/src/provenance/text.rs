@@ -53,9 +53,9 @@ impl Lineage {
         })
     }
 
-    /// Describes the datasets' terms of use and markings. Each is followed by the agencies that impose it, unless all
-    /// datasets with known terms have it. `predecessors` is this job's list of earlier jobs, as returned by
-    /// [`Self::jobs_with_predecessors`].
+    /// Describes the datasets' terms of use and markings (labels for handling restrictions, such as `CUI//SP-PRVCY`).
+    /// Each is followed by the agencies that impose it, unless all datasets with known terms have it. `predecessors` is
+    /// this job's list of earlier jobs, as returned by [`Self::jobs_with_predecessors`].
     fn describe_terms(&self, predecessors: &[Self]) -> Vec<String> {
         let uses = once(self).chain(predecessors).flat_map(|job| &job.datasets);
         let uses = uses.filter(|used| used.rounds > 0);

@@ -197,7 +197,7 @@ impl FromStr for ForeignName {
 /// Checks that a verified certificate identifies the aggregator.
 ///
 /// # Errors
-/// Any [`IdentityError`] but `NotAMember`.
+/// [`IdentityError::Unreadable`], [`IdentityError::UriCount`] or [`IdentityError::NotTheAggregator`].
 pub fn check_aggregator(der: &[u8], trust_domain: &TrustDomain) -> Result<(), IdentityError> {
     let uri = single_san_uri(der)?;
     if uri == trust_domain.aggregator_uri() {

@@ -325,8 +325,8 @@ pub struct TrainingArgs {
     #[arg(long, value_name = "DEVICE", default_value = "auto",
         value_parser = PossibleValuesParser::new(Device::NAMES).try_map(|name| name.parse::<Device>()))]
     pub device: Device,
-    /// Precision of matrix products. `mixed` uses bfloat16 if the hardware supports it. `4bit` is like `mixed`, and
-    /// also quantises the weights of a pretrained base model.
+    /// Precision of matrix products. `mixed` uses bfloat16; the libtorch trainer does so only if the hardware supports
+    /// that type. `4bit` is like `mixed`, and also quantises the weights of a pretrained base model.
     #[arg(long, value_name = "PRECISION", default_value = "full",
         value_parser =
             PossibleValuesParser::new(Precision::NAMES).try_map(|name| name.parse::<Precision>()))]

@@ -30,8 +30,9 @@ pub struct Experiment {
     compare: Vec<TrainingMethod>,
     /// The models used for baselines. With `same-network`, each baseline is trained only once instead of once per seed.
     pub comparisons: BaselineModels,
-    /// For text models only: the training schedule of the `pooled` or `alone` baseline. A baseline with a schedule
-    /// ignores `comparisons`.
+    /// For text models only: the training schedule of the `pooled` or `alone` baseline. For a baseline with a schedule,
+    /// `comparisons` does not select the model, but still determines whether the baseline is trained once or once per
+    /// seed.
     passes: BTreeMap<TrainingMethod, Passes>,
     /// Approximate number of points on a learning curve. With 0, no curve is recorded.
     pub curve: Option<u32>,

@@ -34,8 +34,8 @@ pub(super) fn check(file: &[u8]) -> Result<(), String> {
 const MAX_UNICODE_REPLACEMENT_BYTES: f64 = 33.0;
 
 /// Returns the maximum factor by which a tokenizer component, including nested ones, can lengthen a text. For a
-/// SentencePiece table (`Precompiled`), the factor is the length of its longest replacement divided by
-/// `MAX_UNICODE_REPLACEMENT_BYTES`.
+/// SentencePiece table (`Precompiled`), the factor is not a true maximum: it counts only growth beyond that of Unicode
+/// normalisation, as the length of the table's longest replacement divided by `MAX_UNICODE_REPLACEMENT_BYTES`.
 fn growth(part: &Value) -> f64 {
     let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or_default().to_owned();
     let component_growth = match part.get("type").and_then(Value::as_str) {

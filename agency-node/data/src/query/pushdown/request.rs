@@ -6,7 +6,8 @@ use tributary_job::query::TimeUnit;
 use crate::error::DataError;
 use crate::source::Row;
 
-/// The fixed-point scale of database sums: the number of steps between 0 and 1 on the finest grid.
+/// The fixed-point scale of database sums: each row's value is multiplied by this scale and rounded to an integer
+/// before it is summed.
 pub const FIXED_POINT_SCALE: i64 = 1 << 48;
 
 /// A database with one open table, which does not change while it is read.
@@ -98,7 +99,7 @@ pub enum Classes {
     /// Numbers from one cut point up to but excluding the next form a class, represented by the lower cut point.
     /// Non-finite values represent themselves.
     Numbers {
-        /// The cut points in ascending order, starting with the lowest finite number.
+        /// The cut points in ascending order, starting with `f64::MIN`.
         cuts: Vec<f64>,
         /// A cell whose value is one of these numbers is grouped by its exact text instead of by the cut points.
         exact_values: Vec<f64>,
@@ -117,7 +118,8 @@ pub enum Classes {
 /// A division of time into periods.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Periods {
-    /// Periods begin at these Unix seconds, in ascending order. The first precedes [`Classes::YEARS`].
+    /// Periods begin at these local times (Unix seconds plus the UTC offset), in ascending order. The first precedes
+    /// [`Classes::YEARS`].
     From(Vec<i64>),
     /// Each day, hour, minute or second is a period.
     EveryUnit(TimeUnit),

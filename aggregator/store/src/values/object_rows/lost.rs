@@ -21,7 +21,7 @@ pub struct LostObject {
     pub job: String,
     /// The round whose sum contains the object; `None` for the job's model.
     pub round: Option<u32>,
-    /// Its file name in the state's folder, which is its SHA-256 in hex.
+    /// Its SHA-256 in hex, which is also its file name in the object store.
     pub name: String,
     /// Whether the object exists with different content. Otherwise it is missing.
     pub is_changed: bool,

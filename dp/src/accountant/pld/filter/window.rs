@@ -29,7 +29,7 @@ impl Window {
         (self.first..).take(self.points).map(|index| index as f64 * self.step).map(at).collect()
     }
 
-    /// Returns the window from one point below 0 upwards, and its start index in this window.
+    /// Returns the part of the grid from epsilon `-step` upwards, and the index in `self` at which that part starts.
     pub fn positive_part(self) -> (Self, usize) {
         let start = (-self.first - 1) as usize;
         (Self { first: -1, points: self.points - start, ..self }, start)

@@ -17,8 +17,9 @@ pub(super) const MIN_SHARE: f64 = 0.005;
 /// standard deviation of `noise`.
 pub(super) const PRIOR: (f64, f64) = (20.0, 2.0);
 
-/// The outcomes by which records are counted. A record with a numeric label counts as `1 - w` towards outcome 0 and as
-/// `w` towards outcome 1, where `w` rises from 0 at the label's lower bound to 1 at its upper bound.
+/// The kind of label, which determines the outcomes towards which the statistics round counts records. Each class is
+/// one outcome, and other labels have two outcomes. A record with a numeric label counts as `1 - w` towards outcome 0
+/// and as `w` towards outcome 1, where `w` rises from 0 at the label's lower bound to 1 at its upper bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcomes {
     /// The number of classes.
@@ -236,7 +237,8 @@ pub(super) fn order_by_principal_component(
     order
 }
 
-/// Returns the bin after which each evenly spaced quantile lies; never the last bin.
+/// For each of `CUTS` evenly spaced quantiles, returns the index of the bin whose cumulative count is nearest to that
+/// quantile's rank. The cut lies after that bin, so the last of several bins is never chosen.
 pub(super) fn quantile_cuts(counts: impl Iterator<Item = f64>) -> [f32; CUTS] {
     let mut cumulative: Vec<f64> = counts
         .scan(0.0, |sum, count| {

@@ -193,8 +193,8 @@ impl OperationPlan {
     }
 }
 
-/// Whether evaluation counts each person once. At least `MIN_PERSONS_TO_COUNT_ONCE` persons must be held out even if
-/// each has the maximum number of records.
+/// Whether evaluation counts each person once. This requires at least `MIN_PERSONS_TO_COUNT_ONCE` held-out persons,
+/// estimated as the held-out records divided by the maximum number of records per person.
 pub(super) fn counts_once(job: &PlanInputs<'_>) -> bool {
     let held_out = job.spec.evaluation.map_or(0.0, |e| e.holdout) * job.records as f64;
     job.version.counts_persons_once()
