@@ -349,7 +349,7 @@ fn log_unusable(records: &Records, query_sums: &QuerySums) {
     for (column, share) in &query_sums.clamped_columns {
         tracing::warn!(
             path = %records.path().display(), column,
-            "{share} % of the numbers are outside the query's bounds and are clamped: is the unit right?"
+            "{share} % of the numbers are outside the query's bounds and are clamped: check the unit of measurement"
         );
     }
 }

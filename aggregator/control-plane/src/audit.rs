@@ -21,8 +21,7 @@ use crate::unix_now;
 /// The actor name for actions that the service takes by itself.
 pub const SERVICE: &str = "service";
 
-/// Prefix of the key under which an agency's disconnection is marked as logged. It is stored and read back: never
-/// reword it.
+/// Prefix of the deduplication key for an agency's disconnection. It is stored and read back: never reword it.
 pub(crate) const AWAY_PREFIX: &str = "away ";
 
 /// An event in the audit log.
@@ -100,7 +99,7 @@ pub enum AuditEvent {
     },
     /// An operator entered the contact details that data stewards see for a user.
     PersonDescribed {
-        /// Role and name, or `local`.
+        /// The user's role and name, or `local`, the user name for requests made on the aggregator's own machine.
         member: String,
         /// The full name.
         full_name: String,

@@ -30,7 +30,7 @@ pub struct RoundEntry {
     /// The kind of that attempt.
     #[serde(default, skip_serializing_if = "is_tolerant")]
     pub attempt_kind: AttemptKind,
-    /// `statistics` or `training`.
+    /// The name of the round's operation, such as `training`, `evaluation` or `query`.
     pub operation: String,
     /// Agencies that were invited.
     pub cohort: Vec<String>,
@@ -88,8 +88,8 @@ pub struct AbortEntry {
     /// The reason for the abort.
     pub reason: String,
     /// True if no agency can have charged privacy budget, because the attempt ended before uploads were permitted or
-    /// belonged to an empty round (a training round that leaves the model unchanged because its only charged attempt
-    /// failed). This field is never set for manifest versions up to 12.
+    /// was an [`AttemptKind::Empty`] attempt, in which nodes send zeros to close a round after its charged attempt
+    /// failed. This field is never set for manifest versions up to 12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unpaid: bool,
 }
@@ -102,8 +102,9 @@ pub struct AgencyEntry {
     pub round: u32,
     /// The agency.
     pub agency: String,
-    /// The kind of incident: `report` (the agency abandoned an attempt and sent a `ReportCode`), `fault`, `evicted`,
-    /// `refused`, or `left` (its session ended during a key agreement).
+    /// The kind of incident: `report` (the agency abandoned an attempt and sent a `ReportCode`), `fault` (it sent an
+    /// invalid message and was disconnected), `evicted` (it was removed from an attempt or a key agreement), `refused`
+    /// (it refused the job), or `left` (its session ended during a key agreement).
     pub what: String,
     /// Details.
     pub text: String,

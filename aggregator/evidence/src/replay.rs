@@ -30,7 +30,8 @@ pub struct Replay {
     pub state: ModelState,
     /// The published sum of each evaluation round, as packed integers (lanes), by round number.
     pub evaluations: BTreeMap<u32, Vec<u8>>,
-    /// Warnings about the sums, such as columns without a measurable variance and counts that may have been truncated.
+    /// Warnings about the sums, such as columns without a measurable variance and counts that may have been clamped to
+    /// the maximum that one agency can contribute.
     pub remarks: BTreeSet<String>,
 }
 
@@ -94,8 +95,8 @@ pub fn replay<E: From<EvidenceError>>(
 pub enum StateHashes {
     /// The hash after every round.
     EveryRound,
-    /// Only the hash after the last round, for a process that has just written the evidence itself. That still shows that
-    /// the sums on disk lead to the model, and hashing is most of what replaying a round of boosted trees costs.
+    /// Only the hash after the last round, for a process that has just written the evidence itself. That still shows
+    /// that the sums on disk lead to the model, and is faster, because hashing dominates the replay of boosted trees.
     Last,
 }
 

@@ -86,7 +86,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     match local::ControlSocket::bind(&dir) {
         Ok(listening) => drop(tokio::spawn(listening.serve(control.clone()))),
         Err(error) => {
-            tracing::info!(%error, "commands on this machine will open the state directly")
+            tracing::info!(%error, "cannot bind the control socket; local commands will open the database themselves")
         }
     }
     let mut member = if store.is_shared() {

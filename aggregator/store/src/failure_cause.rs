@@ -49,7 +49,7 @@ impl FailureCause {
         !matches!(self, Self::Damaged | Self::Operation)
     }
 
-    /// Returns the operator's remedy for an SQLite database. "Its" in the text refers to the database.
+    /// Returns the operator's remedy for an SQLite database.
     pub(crate) fn advice(self) -> &'static str {
         match self {
             Self::Full => "Free disk space on the database's volume",
@@ -60,7 +60,7 @@ impl FailureCause {
             Self::Io => {
                 "Free disk space on the database's volume, or check the disk: the system log has details"
             }
-            Self::Busy => "Stop the program that locks the file, such as a copy or a query",
+            Self::Busy => "Stop the program that locks the file, such as a backup tool or an SQL client",
             Self::Damaged => {
                 "Keep the file and restore a backup in its place (`aggregator backup restore`), then start \
                  the service again"

@@ -26,8 +26,9 @@ impl JobPrivacy {
     /// With [`Accountant::Losses`], the whole job also fits into a new privacy budget (account) of that epsilon and
     /// delta, so that no agency with such a budget refuses it. This takes about 1 % more noise than the target alone at
     /// sampling rates of at least 0.1, and more for small rates and few releases: 5 % for 22 releases at 0.01, and 8 %
-    /// or more at 0.001. All parties compute bit-identical results, because no math library is involved unless no
-    /// amount of noise makes the job fit such an account.
+    /// or more at 0.001. All parties compute bit-identical results, because the search uses no math library. The
+    /// exception is a job that cannot fit such an account with any amount of noise, which falls back to Renyi
+    /// calibration.
     ///
     /// # Errors
     /// If a parameter is outside its domain, if the target cannot be met, or if the noise does not fit

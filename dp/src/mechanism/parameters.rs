@@ -133,11 +133,11 @@ impl ReleaseParameters {
     /// compact encoding.
     ///
     /// The plain-sum bound grows with the square of `max_units_per_node`: 2 % at ten million, 55 % at fifty million.
-    /// Wide encoding is derived for at most 2^20 units, regardless of the table's size. Compact encoding needs the
-    /// uncapped number of units to size its clamp, so its sensitivity includes the plain-sum bound for that number,
-    /// although nodes add up partial sums, whose smaller error `float_error` already covers. Dropping the plain-sum
-    /// bound would change the release for every party without benefit: sums over samples of such large tables fill
-    /// nearly all 32 bits of a lane, so wide encoding does equally well.
+    /// For wide encoding, the job's plan caps `max_units_per_node` at 2^20, even if the table is larger. Compact
+    /// encoding needs the uncapped number of units to size its clamp, so its sensitivity includes the plain-sum bound
+    /// for that number, although nodes add up partial sums, whose smaller error `float_error` already covers. Dropping
+    /// the plain-sum bound would change the release for every party without benefit: sums over samples of such large
+    /// tables fill nearly all 32 bits of a lane, so wide encoding does equally well.
     ///
     /// # Errors
     /// If `max_units_per_node` is outside its domain.

@@ -51,7 +51,7 @@ pub(crate) fn files(model: &[u8], export: &AdapterExport<'_>) -> Result<Files, E
     Ok(vec![(TENSORS, tensors), (CONFIG, config)])
 }
 
-/// Returns the `BertModel` names of the modules for which both LoRA matrices are present.
+/// Returns the names of the base model's modules for which both LoRA matrices are present.
 fn adapted_modules<'a>(names: &[&'a str]) -> BTreeSet<&'a str> {
     let [a, b] = LORA_SUFFIXES.map(|part| -> BTreeSet<&'a str> {
         let names = names.iter().copied();

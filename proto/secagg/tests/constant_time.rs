@@ -233,8 +233,8 @@ fn table_multiplication_is_detected_as_a_leak() {
     });
 }
 
-/// A source check that complements the statistics: the field arithmetic has no table, and every
-/// index, branch and loop bound of it comes from public slots and scalars.
+/// A source check that complements the statistics: the field arithmetic has no table, and every index, branch and loop
+/// bound in it depends only on public values, such as the shares' x-coordinates.
 #[test]
 fn shamir_source_has_no_lookup_table() {
     let source = include_str!("../src/shamir.rs");

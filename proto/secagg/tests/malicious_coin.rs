@@ -288,7 +288,7 @@ fn complaint_about_a_non_peer_is_blamed_on_its_sender() {
     let non_peer = non_peers.iter().find(|node| *node != zero).unwrap();
     done.without.insert(non_peer);
     let done = done.signed_by(&setup.identities[0]);
-    let expected_text = "complained about nodes that sent it no key confirmation";
+    let expected_text = "disputed encapsulations that were never sent to it";
     assert_blames(setup.server.handle(zero, done.into()), Party::Node(zero), expected_text);
     assert_eq!(setup.server.waiting_for(), NodeSet::from_nodes(16, [zero]));
 }

@@ -253,7 +253,7 @@ fn aggregator_rejects_forged_or_conflicting_confirmations() {
     assert_blames(
         setup.server.handle(one, second.into()),
         party,
-        "two different key confirmations",
+        "confirmed its keys in two different messages",
     );
     for node in [0u16, 2, 3] {
         let done = dones[usize::from(node)].clone();

@@ -135,7 +135,9 @@ fn epoch_excludes_nodes_with_too_few_peers() {
     assert_eq!(notified, NodeSet::full(16).difference(&expected));
 }
 
-/// A node excluded from an epoch is neither invited nor awaited, and its messages are not accepted.
+/// A node that the caller leaves out when it opens an epoch is neither invited nor awaited, and its messages are not
+/// accepted. `EpochStart::excluded` does not list it: that set is for invited nodes that withheld their *coin*, their
+/// randomness for the communication graph.
 #[test]
 fn epoch_neither_awaits_nor_accepts_an_uninvited_node() {
     let cluster = Cluster::new(6, 0.1, 0.34, 4);

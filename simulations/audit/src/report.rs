@@ -133,8 +133,8 @@ pub const LIMITATIONS: [&str; 6] = [
      repetitions; the proof is in the accountant and its tests.",
     "The audit detects: a missing or weak noise share, a wrong standard deviation, missing or wrong clipping, a sum \
      divided by the real batch size, noise used twice, sampling that is not Poisson, biased rounding, a sampler with \
-     the wrong shape; and, in the built-in job's files, rows that affect other rows or exceed their bound.",
-    "It does not detect: faults far below its resolution (a leak with a probability of about 1e-5), faults that its \
+     the wrong shape; and, in the built-in job's files, rows that affect other rows or contribute more than the sensitivity.",
+    "It does not detect: very small or rare faults (such as a leak with a probability of 1e-5), faults that its \
      canaries do not trigger, or leaks through timing, memory or a process's other output.",
     "It uses fixed seeds, so it does not test the operating system's randomness. It examines vectors before masking, \
      so it tests neither the masks nor the set of survivors.",
@@ -221,7 +221,7 @@ fn format_allowed(check: &Check) -> String {
     }
 }
 
-/// Formats a number with four significant digits.
+/// Formats a number with at least four significant digits, or with three in scientific notation.
 fn format_number(value: f64) -> String {
     let size = value.abs();
     if value == 0.0 || !value.is_finite() {

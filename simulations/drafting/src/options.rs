@@ -51,8 +51,10 @@ pub struct Options {
     /// For a count target, the column with the exposure, such as time at risk or population.
     #[arg(long, value_name = "COLUMN")]
     pub exposure: Option<String>,
-    /// The column that names each row's simulated agency. The rows of very small sites may be distributed among the
-    /// other agencies. By default, the rows are split at random among five agencies.
+    /// The column that names each row's simulated agency. Each site (value of the column) with at least 20 rows becomes
+    /// an agency, up to the 200 largest, and the other sites' rows are distributed among those agencies. If fewer than
+    /// three sites have 20 rows, every site becomes an agency. By default, the rows are split at random among five
+    /// agencies.
     #[arg(long, value_name = "COLUMN")]
     pub site: Option<String>,
     /// The column of person identifiers, for a table in which a person can have several rows. The privacy unit is then

@@ -123,7 +123,7 @@ pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), Simulation
 const FIRST_MARKED_VERSION: u32 = 13;
 
 /// Returns the first provenance key of a model's metadata that contradicts the evidence. Simulated models omit these
-/// keys, so each may be absent except the one that names the continued job.
+/// keys, so a missing key is accepted, except that `KEY_FROM_JOB` is required if the job continues another job.
 fn mismatched_metadata_key(
     metadata: &BTreeMap<String, String>,
     replay: &Replay,
@@ -224,7 +224,7 @@ impl fmt::Display for Verdict {
         if !self.withdrawn.is_empty() {
             writeln!(
                 f,
-                "withdrawn   the dataset, by {}: no job uses it again, and models trained on it are unchanged",
+                "withdrawn   the dataset, by {}: no job uses it there again, and models trained on it are unchanged",
                 self.withdrawn.join(", ")
             )?;
         }
@@ -259,7 +259,7 @@ impl fmt::Display for Verdict {
         match &self.statement {
             Some((path, Some(epsilon))) => write!(
                 f,
-                "statement   {}: recomputed, epsilon {epsilon:.4} for all attempts that were reserved",
+                "statement   {}: recomputed, epsilon {epsilon:.4} in total for all attempts for which budget was reserved",
                 path.display()
             ),
             Some((path, None)) => write!(

@@ -22,8 +22,8 @@ use tributary_training::local::{LocalTraining, Optimiser, Source, train};
 
 const HOSPITALS: [&str; 4] = ["cleveland", "hungarian", "switzerland", "va"];
 
-/// The name of each cell, that is, of one cached benchmark run (problem, method or privacy mode, and any epsilon and
-/// seed index), with the prefix of the cache key that version 0.1.0 computed for the raw files below.
+/// Pairs of a cell's name and the prefix of the cache key that version 0.1.0 computed for the raw files below. A cell
+/// is one cached benchmark run. Its name gives the problem, the method or privacy mode, and any epsilon and seed index.
 const RELEASED_CACHE_KEYS: [(&str, &str); 12] = [
     ("heart-pooled", "48c2ec71"),
     ("heart-none-0", "92c1d22d"),

@@ -184,12 +184,12 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-portal",
         &["tributary-commands", "tributary-server"],
-        "pages reach jobs through the control plane, never through running rounds",
+        "pages access jobs through the control plane, not the server crate that runs rounds",
     ),
     (
         "tributary-commands",
         &["tributary-portal", "tributary-server"],
-        "commands reach jobs through the control plane, never through running rounds",
+        "commands access jobs through the control plane, not the server crate that runs rounds",
     ),
     ("tributary-server", AGENCY, "the aggregator holds no code that touches records"),
     ("simulate", TRAINER, "only the separate trainer program links libtorch"),
@@ -201,7 +201,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-scenario-loader",
         &["tributary-analysis", "tributary-results"],
-        "a scenario is checked before there is a model",
+        "scenarios are loaded before training, so the loader needs no evaluation or reporting",
     ),
     (
         "tributary-analysis",

@@ -45,8 +45,8 @@ fn plans(sections: &str, agencies: usize) -> [Plan; 2] {
     [spec, in_advance].map(|spec| Plan::expected(&spec, &declared, false).unwrap())
 }
 
-/// Checks the plan's epsilons with dp-accounting. Also checks that an attempt whose noise is calibrated for the minimum
-/// number of survivors (`u_min`) does not exceed those epsilons.
+/// Checks the plan's epsilons with dp-accounting. Also checks that they still hold if every attempt's noise is
+/// calibrated for the minimum number of survivors (`u_min`).
 fn check_with_another_accountant(plan: &Plan) {
     let Some(python) = python() else { return };
     let recomputed = |privacy: &JobPrivacy| {

@@ -59,9 +59,10 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
         add("a", &pooled).ok().contains("a: 200 records"),
         "the table must come from the public schema, despite PGOPTIONS"
     );
-    // One database query suffices to count the records and to compare them with the node's existing dataset.
+    // One database query suffices to count the records and to check that they do not duplicate another dataset of the
+    // node.
     assert_eq!(server.query_count(), before + 1);
-    // Adding `b` takes two queries: one reads `b`, and one reads `a` for the comparison.
+    // Adding `b` takes two queries: one reads `b`, and one reads `a` for the duplicate check.
     let other = write("b.toml", "", 5432, "SELECT id, dose + 1 AS dose FROM t");
     add("b", &other).ok();
     assert_eq!(server.query_count(), before + 3);

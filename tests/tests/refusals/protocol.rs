@@ -44,7 +44,7 @@ fn a_member_that_sends_garbage_is_cut_off_and_named() {
         let refused = session.until_refused();
         assert_eq!(refused.code, SessionRefusalCode::BadFrame);
     }
-    // Data above the frame limit or the message limit is rejected unread.
+    // Data above the size limit of a secure-aggregation frame, or of the enclosing gRPC message, is rejected unread.
     for limit in [MAX_SECAGG_BYTES, MAX_MESSAGE_BYTES] {
         let mut session = RawSession::welcomed(&url, &dir);
         assert!(session.send(secagg(vec![1; limit + 1])));

@@ -1,5 +1,5 @@
-//! Tests the agency guide's statements about a running node: adding data during a job, running two jobs, and failing
-//! over from an unresponsive address.
+//! Tests what the guide `docs/agency/running.md` says about a running node: adding data during a job, running two jobs,
+//! and failing over from an unresponsive address.
 
 #![allow(clippy::unwrap_used)]
 

@@ -120,7 +120,7 @@ fn measure(
     Ok((lines, failed))
 }
 
-/// Writes the results atomically and prints them. Missing measurements are absent or empty.
+/// Writes the results atomically and prints them. Top-level fields that are null are omitted.
 fn write_results(path: &Path, mut file: Value, failed: &[Failure]) -> Result<()> {
     file["failed"] =
         failed.iter().map(|(cell, error)| json!({"cell": cell, "error": error})).collect();

@@ -3,7 +3,7 @@
 /// The practical maximum of bytes per token. Text beyond `context * MAX_TOKEN_BYTES` bytes is not tokenized.
 pub(crate) const MAX_TOKEN_BYTES: usize = 32;
 
-/// Records which parts of a record were truncated.
+/// The parts of a record that were truncated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Truncation {
     pub cuts_prompt: bool,

@@ -1,7 +1,7 @@
 //! Detects when a re-exported data file no longer matches the format that was stored at registration.
 //!
-//! The findings depend on records. They go to the operator only, and never change how a cell is read or whether a job
-//! runs.
+//! The findings are derived from private data without noise. They therefore go only to the node's operator, and never
+//! change how a cell is read or whether a job runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -184,7 +184,7 @@ impl ReportDisplay<'_> {
             writeln!(f, "    empty in every row: is the column's name right?")?;
         } else if share(below + above) >= NOTABLE_FRACTION {
             let amount = percent(below + above);
-            writeln!(f, "    {amount} out of the job's bounds: is the unit right?")?;
+            writeln!(f, "    {amount} out of the job's bounds: check the unit of measurement")?;
         }
         if column.is_target && missing < cells && share(missing) >= NOTABLE_FRACTION {
             let amount = percent(missing);

@@ -105,8 +105,8 @@ pub struct Structure {
     /// An alternative number of lines above a CSV file's header, if removing a single row would make header detection
     /// choose that number.
     pub other_lines_above: Option<usize>,
-    /// The encoding of JSON lines or fixed-width text, which have no header, so that the bytes from which the encoding
-    /// is detected belong to a data row.
+    /// The encoding of JSON lines or fixed-width text. These formats have no header, so the encoding is detected from a
+    /// data row.
     pub encoding: Option<&'static encoding_rs::Encoding>,
     /// The columns of a folder of Parquet files.
     pub columns: Option<Vec<String>>,

@@ -28,8 +28,8 @@ pub struct BudgetLimit {
     #[serde(default)]
     pub unit: ProtectedUnit,
     /// Fraction of delta that is withheld from the conversion to epsilon. It covers the delta terms that do not come
-    /// from noise: the sampler's statistical distance, the failure of masking or of a probabilistic bound, and the
-    /// cryptographic advantage.
+    /// from noise: the sampler's statistical distance, the probability that masking fails or that randomised rounding
+    /// exceeds the sensitivity bound, and the cryptographic advantage.
     #[serde(default = "smallest_kept")]
     pub kept: f64,
 }

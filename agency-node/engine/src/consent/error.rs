@@ -18,7 +18,7 @@ pub enum ApprovalError {
     #[error("the approval is by {0}, who is not registered here as a data steward")]
     UnknownSteward(String),
     /// The policy does not let the data steward approve jobs on the dataset.
-    #[error("{steward} may not approve jobs on {dataset} by this agency's policy")]
+    #[error("{steward} may not approve jobs on {dataset} under this agency's policy")]
     NotEntitled {
         /// The steward who approved.
         steward: String,

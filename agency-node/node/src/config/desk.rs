@@ -112,7 +112,7 @@ mod tests {
             (
                 "desk.example.gov",
                 "Desk.example.gov:443",
-                "as browsers do, https://desk.example.gov",
+                "a normalised origin: https://desk.example.gov",
             ),
             ("\"17\"", "\"jane@example.gov\"", "the same person"),
             ("\"17\"", "\"\"", "joe: expected an email address"),

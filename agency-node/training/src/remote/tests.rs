@@ -36,7 +36,7 @@ impl Backend for ReferenceBackend {
     }
 }
 
-/// Returns a process whose socket is served by `peer`. The startup handshake is skipped.
+/// Returns a process pool whose only socket is served by `peer` in a thread. The startup handshake is skipped.
 fn with_peer(peer: impl FnOnce(UnixStream) + Send + 'static) -> Arc<ProcessPool> {
     let (client_socket, server_socket) = UnixStream::pair().unwrap();
     thread::spawn(move || peer(server_socket));

@@ -40,7 +40,8 @@ struct Sizes {
     parameters: u64,
     /// Number of parameters in linear layers, the only ones that 4-bit quantisation applies to.
     linear_parameters: u64,
-    /// Number of transformer blocks, model width, feed-forward width and number of attention heads.
+    /// Number of transformer blocks (for the `transformers` family, only those with adapters), model width,
+    /// feed-forward width and number of attention heads.
     blocks: [u32; 4],
     /// Whether each block stores its full attention matrices for the backward pass.
     dense_attention: bool,

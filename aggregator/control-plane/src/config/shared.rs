@@ -46,7 +46,7 @@ impl SharedSettings {
     /// Computes the digests of a configuration's shared settings.
     ///
     /// # Errors
-    /// If its object store cannot be used.
+    /// If the configured object store cannot be used.
     pub fn new(config: &Config, data_dir: &Path) -> anyhow::Result<Self> {
         let mut values = BTreeMap::<String, Vec<Value>>::new();
         let is_shared = |key: &str| !PER_MACHINE.contains(&key) && !key.ends_with("_file");

@@ -12,7 +12,7 @@ use crate::view::View;
 /// before the closure, with notes for the user.
 ///
 /// # Errors
-/// [`OperationError::Refused`] if the study has ended or belongs to another user, and as [`status`].
+/// [`OperationError::Refused`] if the study has ended or belongs to another user, and any error of [`status`].
 pub async fn close(
     store: &Store,
     hash: &str,

@@ -1,5 +1,5 @@
-//! Delivers the events of a daemon's audit log to files, syslog, webhooks, collectors, mail and programs. Delivery is
-//! in order and at least once, except for events that a target refuses permanently.
+//! Delivers the events of a daemon's audit log to files, syslog, webhooks, OpenTelemetry collectors, mail and programs.
+//! Delivery is in order and at least once, except for events that a target refuses permanently.
 //!
 //! Each target has its own task and a durable cursor in the log, which advances when the target has accepted the
 //! preceding entries. A [`Source`] interprets the entries and stores the log and the cursors.

@@ -24,8 +24,8 @@ pub(super) struct TimeBin {
     pub censored: f64,
     /// The mean position of the events, from 0 at the bin's start to 1 at its end.
     pub event_position: f64,
-    /// A record that is censored at this position or later was at risk of the bin's events. If all times in the bin are
-    /// tied, that holds for every record; if they are spread out, it holds for about half.
+    /// A record that is censored at this position or later counts as still at risk when the bin's events occurred. If
+    /// all times in the bin are tied, that holds for every record; if they are spread out, it holds for about half.
     pub at_risk_from: f64,
 }
 

@@ -3,7 +3,9 @@
 use super::DatasetCard;
 
 impl DatasetCard {
-    /// Returns the user-written fields other than title and columns, as (label, text). Texts may be empty.
+    /// Returns the user-written fields other than title and columns, as (label, text). Texts may be empty. `collected`
+    /// says how the records were collected, `changed` how they were processed since, `limits` lists their known gaps
+    /// and unsuitable uses, and `marking` states the handling restrictions.
     #[must_use]
     pub fn display_fields(&self) -> Vec<(&'static str, String)> {
         let period = match self.period.as_slice() {

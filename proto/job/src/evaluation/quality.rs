@@ -21,8 +21,9 @@ pub struct Quality {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accuracy_within: Option<f64>,
     /// Mean cross-entropy in nats per record or token, capped at [`super::LOSS_CAP`] per record. For a custom network
-    /// with `model.target`, it is the mean squared error. For a numeric or count label, it is the normalised mean
-    /// squared error or deviance.
+    /// with `model.target`, it is the mean squared error. For a numeric label it is the mean of
+    /// `squared error / (2 * variance)`, and for a count label the mean of `deviance / (2 * max(1, variance / mean))`,
+    /// where `variance` and `mean` are those of the label.
     pub log_loss: f64,
     /// Area under the ROC curve, computed from the bins. Present only for a binary model.
     pub auc: Option<f64>,

@@ -47,8 +47,8 @@ pub struct OperationPlan {
     /// The personalised tensors, in rounds that use the model; absent if all are shared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub personal: Option<Personal>,
-    /// For rounds that measure the model, the upper bound on one agency's total in a coordinate, in real units. It is
-    /// derived from values that the job's hash covers.
+    /// For operations other than training and queries, the upper bound on one agency's total in a coordinate, in real
+    /// units. It is derived from values that the job's hash covers.
     #[serde(skip)]
     pub room: Option<f64>,
     /// The seed of the rotations in compact encoding: the job's hash, which the secure aggregation context (the hash

@@ -1,4 +1,5 @@
-//! Renders a model card as Markdown and as sections for the portal.
+//! Renders a model card as Markdown and as sections for the portal. On a card, `20 rounds; 25 of 30 were run` means
+//! that the released model is the one after round 20, and that the job ran 25 of its 30 planned training rounds.
 
 use std::fmt;
 
@@ -216,7 +217,8 @@ impl ModelCard {
             .paragraph(Text::from_markdown(selection_note))
     }
 
-    /// Returns the headings and cell formatter of the evaluations table.
+    /// Returns the headings and cell formatter of the evaluations table. `share explained` is R squared, or the
+    /// explained deviance for counts.
     fn evaluation_columns(&self, wording: Wording) -> (Vec<&'static str>, CellFormatter) {
         let mut measured = self.evaluations.iter().filter_map(|point| point.measured.as_ref());
         if self.model.target.is_some() {

@@ -170,7 +170,7 @@ fn predecessor_message(job: Option<&str>) -> String {
             format!("the model continues the model of job {job}: the lineage of that job is needed")
         }
         None => {
-            "the model was trained from scratch: it has no lineage of an earlier job".to_owned()
+            "an earlier job's lineage was given, but the model was trained from scratch".to_owned()
         }
     }
 }

@@ -25,7 +25,7 @@ pub const MAX_STEPS_AHEAD: u64 = 1 << 16;
 ///
 /// The step number of a chain is `round * max_attempts + attempt`; using a step irreversibly advances every chain past
 /// it. A node that was absent catches up by advancing its ratchets to the current step. Store the epoch
-/// ([`Self::to_secret_bytes`]) before the commit of an attempt is sent.
+/// ([`Self::to_secret_bytes`]) before the node sends its commit message, which is its first message in an attempt.
 pub struct NodeEpoch {
     roster: Digest,
     size: u16,

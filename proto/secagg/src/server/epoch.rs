@@ -63,7 +63,7 @@ enum Stage {
     Aborted,
 }
 
-/// The hellos of all nodes that answered, and their digest, which the protocol calls the *roll*.
+/// The *roll* (the hellos of all nodes that answered) and its digest.
 struct HelloList {
     hellos: BTreeMap<NodeIndex, EpochHello>,
     digest: Digest,
@@ -316,11 +316,11 @@ impl ServerEpoch {
             return refuse("confirmed its keys with a bad signature");
         }
         if !done.without.is_subset(&graph.peers(from).intersection(recipients)) {
-            return refuse("complained about nodes that sent it no key confirmation");
+            return refuse("disputed encapsulations that were never sent to it");
         }
         match dones.get(&from) {
             Some(known) if *known != done => {
-                return refuse("sent two different key confirmations");
+                return refuse("confirmed its keys in two different messages");
             }
             _ => {}
         }

@@ -14,7 +14,8 @@ pub(super) fn base(job: &Table) -> Option<GraphBase> {
     base.is_table().then(|| base.clone().try_into().ok()).flatten()
 }
 
-/// Returns the folder with the weights file: a local folder, in the Hugging Face Hub's cache, or newly downloaded.
+/// Returns the folder with the weights file: a local folder, a folder in the Hugging Face Hub's cache, or the folder
+/// into which this function downloads the file.
 ///
 /// # Errors
 /// If the file is unavailable. The message gives the remedy.

@@ -205,7 +205,7 @@ fn texts_end_with_the_token_at_which_the_base_stops() {
 }
 
 #[test]
-fn defaults_read_a_large_corpus_once() {
+fn defaults_train_for_one_epoch_on_a_large_corpus() {
     let private = JOB.replace("mode = \"none\"", "mode = \"record\"\nepsilon = 8.0\ndelta = 1e-7");
     for (job, records) in [(JOB, 40_000), (JOB, 400_000), (&private, 1_000_000)] {
         let job = resolve_job(&gpt2(), job).unwrap().with_resolved_defaults(&[

@@ -15,10 +15,10 @@ pub const EXAMPLES: &str = "Examples:
   simulate audit --quick --mutant half-sigma     see it fail (exit code 3)
 
 It is a black-box audit: it runs the node's own code on synthetic records, and compares the output
-with the plan. It detects noise that is missing, weak, used twice or shared, gradients that
+with the plan. It detects noise that is missing, weak, reused or equal at all nodes, gradients that
 are not clipped, means in place of sums, sampling that is not Poisson, biased rounding, a sampler
 with the wrong shape. A pass is not proof: it does not detect leaks with a probability below about one
-in the number of repetitions, faults that only other records trigger, timing, or bad randomness of
+in the number of repetitions, faults that its records do not trigger, timing leaks, or bad randomness of
 the operating system. More in docs/trust/privacy.md.";
 
 /// Arguments of `audit`.

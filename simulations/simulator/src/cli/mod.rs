@@ -34,7 +34,7 @@ const EXIT_CODES: &str = "Exit codes:
   2  the command line is wrong
   3  evidence was refused: modified, incomplete or from another job
 
-SIMULATE_LOG=info shows the logs of nodes and coordinator (debug: everything).";
+SIMULATE_LOG=info shows the logs of the nodes and the aggregator (debug: everything).";
 
 /// Runs whole federations in one process, and checks and reports on runs, real or simulated.
 #[derive(Debug, Parser)]
@@ -138,7 +138,7 @@ pub enum Command {
     ///
     /// With --job, shows the job's epsilon against each adversary. Without --job, give three of --epsilon,
     /// --noise-multiplier, --sampling-rate and --rounds: the fourth is calculated. Every upper bound on epsilon comes
-    /// with a numerical estimate, labelled as such. Runs nothing.
+    /// with a numerical estimate of the exact epsilon, labelled as an estimate. Does not run the job.
     #[command(after_help = PRIVACY_EXAMPLES)]
     Privacy(Box<PrivacyArgs>),
     /// Calculate the cost of secure aggregation, and run one real round of it in this process.

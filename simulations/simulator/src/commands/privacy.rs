@@ -32,7 +32,7 @@ fn job_cost(path: &Path, args: &PrivacyArgs) -> Result<()> {
     let declared = if args.declared.is_empty() { assumed() } else { args.declared.clone() };
     if args.declared.is_empty() && !args.json {
         eprintln!(
-            "note: assuming {ASSUMED_RECORDS} records at each agency; --declared gives the real counts"
+            "note: assuming {ASSUMED_RECORDS} records at each agency; pass the declared counts with --declared"
         );
     }
     let chosen = job.resolve_defaults(&declared).filter(|_| !args.json);

@@ -10,8 +10,8 @@ const MAX_GROWTH: f64 = 16.0;
 /// Validates the content of a tokenizer file.
 ///
 /// # Errors
-/// If the file is invalid, uses BPE dropout, or can lengthen a text by a factor above `MAX_GROWTH`. No public tokenizer
-/// needs dropout or such lengthening.
+/// If the file is invalid, uses BPE dropout, or can lengthen a text by a factor above `MAX_GROWTH`. The tokenizers of
+/// published models need neither dropout nor such lengthening.
 pub(super) fn check(file: &[u8]) -> Result<(), String> {
     let file: Value =
         serde_json::from_slice(file).map_err(|error| format!("is not a tokenizer: {error}"))?;

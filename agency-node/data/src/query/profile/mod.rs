@@ -92,7 +92,7 @@ pub struct Profile {
     has_blanks: bool,
     /// The distinct texts of each merged table, or `None` if there are too many or one is too long.
     texts: Option<Vec<HashSet<Box<[u8]>>>>,
-    /// The conventional missing-value markers seen. They are kept because in a column of codes `NA` may be Namibia.
+    /// The conventional missing-value markers seen. They are kept because in a column of countries `NA` may be Namibia.
     missing_markers: HashSet<Box<[u8]>>,
 }
 
@@ -271,7 +271,7 @@ impl Profile {
             }
             values => {
                 // `NA` means a missing value in a column of numbers or dates, but is an ordinary value in a column of
-                // codes.
+                // categories (texts or numeric codes).
                 let are_codes = (range.is_none() || self.has_numeric_codes) && days.is_none();
                 let markers = self.missing_markers.iter().filter(|_| are_codes);
                 let markers: Vec<String> =

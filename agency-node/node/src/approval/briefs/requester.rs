@@ -9,7 +9,7 @@ use crate::consent::Requester;
 pub(super) fn describe(section: Section, requester: Option<&Requester>) -> Section {
     let Some(requester) = requester else {
         return section.paragraph(
-            "The aggregator's software has sent no full name or address: ask the central team \
+            "The aggregator's software has sent no full name or email address: ask the central team \
             who the requester is.",
         );
     };

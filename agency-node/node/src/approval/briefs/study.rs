@@ -26,8 +26,8 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
             approvals,
         ];
     }
-    let approval_exceptions = "A job still needs your approval if its model's provenance documents name this agency, if its feature bounds \
-     were read from a table, or if it uses a custom network and you approved the study without `--own-networks`.";
+    let approval_exceptions = "Some jobs still need your approval: for example, if a job trains without noise, if its model's provenance documents name this agency, if its feature bounds \
+     were derived from records without noise, or if it uses a custom network and you approved the study without `--own-networks`.";
     vec![
         requester_section(brief),
         Section::new("Purpose").facts([
@@ -55,7 +55,7 @@ fn requester_section(brief: &StudyBrief) -> Section {
     let facts = [
         ("person", &study.asked.by),
         ("requested on", &study.asked.on),
-        ("reported by aggregator", address),
+        ("aggregator", address),
         ("pinned aggregator key", key),
         (brief.kind, &brief.study),
     ];

@@ -163,7 +163,7 @@ async fn brief_shows_computation_data_cost_and_unpinned_keys() {
     let text = render(&context.brief(&job));
     for expected_text in [
         "A small job for tests.",
-        "has sent no full name or address: ask the central team",
+        "has sent no full name or email address: ask the central team",
         "one round of statistics, then 3 rounds of training",
         "x (a number, clamped to 0 to 10)",
         "y (the target)",

@@ -65,8 +65,8 @@ fn passes_the_conformance_suite() {
     let small = graph(&json!([{ "shape": [1, 5] }]), &step, &[("w", &[1, 5]), ("b", &[1])]);
     let (autoencoder, regression) =
         (regression_network(Target::Inputs, 5, 5), regression_network(Target::Features, 3, 2));
-    // Each network with the number of outputs that its label needs (0 if it predicts features instead of a label). All
-    // networks read rows of 5 values.
+    // Each network is paired with the width of its label (0 if it predicts features instead of a label). A survival
+    // label has width 1, although its network has one output per time interval. All networks read rows of 5 values.
     let models = [
         (small, 1),
         (network(1), 1),

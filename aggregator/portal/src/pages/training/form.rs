@@ -268,7 +268,7 @@ impl Form<'_> {
             || FURTHER_FIELDS.iter().any(is_used)
             || problem_of(self.field_error, "job").is_some();
         let families = [
-            ("", "Boosted trees, unless policies exclude them"),
+            ("", "Boosted trees, or another model if more agencies allow it"),
             ("mlp", "Neural network"),
             ("cox", "Cox model, for time-to-event data"),
         ];
@@ -288,7 +288,7 @@ impl Form<'_> {
         html! {
             details open[is_open] {
                 summary { "Further settings" }
-                p.note { "Messages name these settings by their command-line options, which are given in brackets." }
+                p.note { "Errors and notes refer to these settings by their command-line options, shown in parentheses." }
                 (self.field("family", "Model", "The model family (--family).", |field| field.select(&families)))
                 (self.field("kind", "Kind of target", "The type of values in the target column (--kind).", |field| field.select(&kinds)))
                 (self.field("positive", "Positive value", positive, |field| field.text_input()))

@@ -70,7 +70,7 @@ pub(super) fn release_loss(
     let target_spacing =
         (resolution.step * deviation).clamp(width / resolution.points, width / 64.0);
     let step = base_spacing * power_of_two_below(target_spacing / base_spacing);
-    // The excess of the release's hockey-stick curve over that of a zero-loss mechanism, at loss `l`. The formula is
+    // How far the release's hockey-stick curve lies above that of a zero-loss mechanism, at loss `l`. The formula is
     // for the remove direction; the add direction is its mirror image.
     let excess = |l: f64| -> f64 {
         let (removal_loss, factor) = match direction {

@@ -344,10 +344,11 @@ impl Newton {
     }
 
     /// Returns a scale for each coefficient, where a row of `map` combines the parameters into one coefficient. The
-    /// scale is the smallest change of the linear predictor, among the affected records, that changes the coefficient
-    /// by 1. It is about 1 for an indicator; for a numeric term it is the standard deviation given the other terms.
-    /// When the linear predictor changes by `d`, the Fisher information changes by a factor of up to `exp(d)`. The
-    /// scales are 0 for least squares, whose information is constant.
+    /// scale approximates the root mean square change of the linear predictor when the coefficient changes by 1 and the
+    /// other coefficients compensate as far as they can. For an indicator, the mean is over the records that have its
+    /// level. The scale is about 1 for an indicator; for a numeric term it is the standard deviation given the other
+    /// terms. When the linear predictor changes by `d`, the Fisher information changes by a factor of up to `exp(d)`.
+    /// The scales are 0 for least squares, whose information is constant.
     pub fn curvature_scales(&self, map: &Matrix) -> Vec<f64> {
         if self.family == Family::Linear {
             return vec![0.0; map.size()];

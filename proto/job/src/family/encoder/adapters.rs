@@ -172,8 +172,9 @@ pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &Da
     let block = width.saturating_mul(4 * width + 2 * hidden);
     let embeddings = width.saturating_mul(vocabulary + positions);
     let context = data.text.as_ref().map_or(0, |text| text.context);
-    // Each block's weights are stored both plain and transposed, and loading holds two copies of everything. The term
-    // `2 * adapted_weights` is only a safety margin, because no trainer copies the adapted layers.
+    // Every weight is counted twice, because loading holds two copies of the model. That also covers training, which
+    // stores each block's weights both plain and transposed. The term `2 * adapted_weights` is only a safety margin,
+    // because no trainer copies the adapted layers.
     let elements = block.saturating_mul(2 * layers).saturating_add(embeddings);
     let elements = elements.saturating_add(embeddings.max(2 * adapted_weights));
     Memory {

@@ -15,7 +15,7 @@ const SETTINGS_BY_SIZE: [(f64, usize, f64, f64); 3] =
 const MAX_LEAF_VALUE: f64 = 2.0;
 
 impl ForestGrower {
-    /// Returns the indices of the candidates with the highest gain and their Newton leaf values. The sum is
+    /// Returns the indices of the candidates with the highest gain and their Newton leaf values. `sums` has the layout
     /// `[tree][leaf][gradients, second derivatives]`. If the trees are deeper than the depth in `SETTINGS_BY_SIZE`, all
     /// leaves below one node at that depth share the same values.
     pub(super) fn select_best_trees(

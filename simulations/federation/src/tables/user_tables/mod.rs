@@ -290,8 +290,8 @@ impl TableFormat {
 }
 
 /// Returns the columns from which the number format of `wanted_columns` is inferred. If the file's delimiter is not a
-/// comma, the result is all of the file's columns. In any other file only `wanted_columns` are used, because `"1,5"` in
-/// another column may be a list of two codes instead of a decimal number.
+/// comma, the result is all of the file's columns. Otherwise only `wanted_columns` are used, because `"1,5"` in another
+/// column may be a list of two codes instead of a decimal number.
 pub(crate) fn columns_to_survey(table: &dyn Table, wanted_columns: &[String]) -> Vec<String> {
     let separator = table.notes().dialect.and_then(|form| form.delimiter);
     let (mut names, mut others) = (wanted_columns.to_vec(), Vec::new());
