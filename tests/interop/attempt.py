@@ -120,7 +120,7 @@ class Attempt:
         parcels = message["parcels"]
         need(all(parcel["to"] == self.me for parcel in parcels), "shares for another node")
         expected = sorted(self.graph.peers(self.me) & committed)
-        need([parcel["from"] for parcel in parcels] == expected, "shares of other nodes")
+        need([parcel["from"] for parcel in parcels] == expected, "share senders are not the committed peers in order")
         self.complained = frozenset(p["from"] for p in parcels if not self.take_parcel(p))
         self.accepted = committed - self.complained
         answers = []
@@ -173,7 +173,7 @@ class Attempt:
         need(first == 0 or self.uploaded, "the middle of a vector that was never sent")
         need(first <= len(self.chunks), "a chunk behind the end")
         self.uploaded, self.turns = True, self.turns + 1
-        need(self.turns <= MOST_TURNS, "a turn too often")
+        need(self.turns <= MOST_TURNS, "too many upload turns")
         granted = granted_hash(self.context, self.roster, self.granted)
         about = {"kind": "MaskedChunk", "context": self.context}
         pieces = [about | {"index": i, "data": data} for i, data in enumerate(self.chunks)]
@@ -185,12 +185,12 @@ class Attempt:
         self.from_aggregator(message)
         need(self.uploaded, "a manifest before this node's upload")
         expected = granted_hash(context, self.roster, self.granted)
-        need(message["granted_hash"] == expected, "others were granted another set")
+        need(message["granted_hash"] == expected, "the manifest does not match the upload grant")
         self.check_set(self.survivors, self.granted)
         roots = [entry["root"] for entry in message["roots"]]
         need(len(roots) == len(self.survivors), "other roots than the survivors'")
         own = sorted(self.survivors).index(self.me)
-        need(roots[own] == self.root, "another root of this node's own vector")
+        need(roots[own] == self.root, "the manifest has the wrong root hash for this node's vector")
         self.manifest = manifest_digest(self.roster, message)
         peers = sorted(self.graph.peers(self.me) & self.survivors)
         tags = [{"node": peer, "tag": self.tag(self.me, peer)} for peer in peers]
@@ -235,7 +235,7 @@ class Attempt:
             return []
         need(index == len(self.received), "a piece out of order")
         due = min(lanes.CHUNK_LANES, len(self.vector) - index * lanes.CHUNK_LANES)
-        need(due > 0 and lanes.unpack(bits, due, data) is not None, "a piece of another length")
+        need(due > 0 and lanes.unpack(bits, due, data) is not None, "a sum chunk has the wrong length")
         self.received.append(data)
         return []
 

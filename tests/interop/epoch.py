@@ -94,12 +94,12 @@ class Setup:
             need(nodes == sorted(self.members), "coins of other nodes than the roll's")
             for entry in coins:
                 found = coin_commitment(self.context, entry["node"], entry["coin"])
-                need(self.hellos[entry["node"]]["coin"] == found, "a coin is not the hidden one")
+                need(self.hellos[entry["node"]]["coin"] == found, "a coin does not match its commitment")
             self.joint = joint_coin(self.roll, coins)
         self.graph = Graph(thresholds, self.joint)
         self.transcript = transcript(self.roll, self.joint)
         peers = sorted(self.graph.peers(me) & self.members)
-        need([keys["node"] for keys in message["keys"]] == peers, "keys of others than the peers")
+        need([keys["node"] for keys in message["keys"]] == peers, "the relayed keys do not match the peer list")
         for field, _ in KEYS:
             need(len({keys[field] for keys in message["keys"]}) == len(peers), "a key twice")
         self.outward, parcels = {}, []

@@ -46,7 +46,8 @@ pub(crate) fn unused_address() -> SocketAddr {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap()
 }
 
-/// Returns a federation, and the metrics addresses of its aggregator and its first node.
+/// Returns a federation, and the metrics addresses of its aggregator and its first node. Both get a `[[follow]]` target
+/// (a destination for audit events), because the alert rules use the metrics of such targets.
 fn monitored_federation() -> (Federation, SocketAddr, SocketAddr) {
     let mut federation = Federation::enrolled(&AGENCIES);
     let (aggregator_metrics, node_metrics) = (unused_address(), unused_address());

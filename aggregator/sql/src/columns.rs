@@ -141,7 +141,7 @@ impl<'a> Columns<'a> {
         let (min, max) = (min as f64, max as f64);
         let column = column_name.to_owned();
         let time_column = Column::Time { column, part, min, max: distinct_upper_bound(min, max) };
-        // A date part gets a name such as `extract(year, day)`, with apostrophes appended if that name is taken.
+        // A date part gets a name such as `extract(year, birth_date)`, with apostrophes appended if that name is taken.
         let mut name = if part == TimePart::Unit(domain.unit) {
             column_name.to_owned()
         } else {
@@ -174,7 +174,7 @@ fn distinct_upper_bound(min: f64, max: f64) -> f64 {
     if max > min { max } else { min + 1.0 }
 }
 
-/// Returns the name of the derived column for a date part, such as `extract(year, day)`.
+/// Returns the name of the derived column for a date part, such as `extract(year, birth_date)`.
 fn derived_name(part: TimePart, column: &str) -> String {
     match part {
         TimePart::Unit(unit) => {

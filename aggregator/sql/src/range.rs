@@ -149,7 +149,7 @@ fn classify_values(
         && let Some(in_range) =
             classify_with(&|value| Some(matching::parse_moment(value)?.cmp(&operand)))
     {
-        return Some(("days", in_range));
+        return Some(("dates", in_range));
     }
     if let Some(operand) = parse_time_of_day(text)
         && let Some(in_range) =

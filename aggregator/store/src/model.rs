@@ -229,7 +229,7 @@ pub enum CertificateRefusal {
     /// The member is not enrolled, or revoked.
     #[error("this member is no longer enrolled; ask the operator for a new token")]
     NotEnrolled,
-    /// The certificate in use was revoked.
+    /// The certificate that authenticated the renewal request was revoked.
     #[error("the certificate is revoked; ask the operator for a new token")]
     Revoked,
     /// A certificate was already issued for this key.

@@ -32,7 +32,7 @@ pub struct StoredAnswer {
     pub agency: String,
     /// The answer's status word, such as `approved`.
     pub answer: String,
-    /// Expiry time in Unix seconds, or 0 if there is none.
+    /// The approval's expiry time in Unix seconds, or 0 if there is none.
     pub until: i64,
     /// Time of the answer, in Unix seconds.
     pub at: i64,
@@ -64,8 +64,8 @@ impl Store {
         count.fetch_one(&self.pool).await
     }
 
-    /// Deletes studies that ended early, with their answers. The newest study is always kept, so that its row
-    /// identifier is not reused.
+    /// Deletes those of `studies` that ended early, with their answers. The newest study is always kept, so that its
+    /// row identifier is not reused.
     pub async fn delete_ended_studies(&self, studies: &[[u8; 32]]) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         for study in studies {

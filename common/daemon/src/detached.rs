@@ -28,7 +28,7 @@ pub async fn run_on_thread<T: Send + 'static>(
     };
     let guard = lock.lock_owned().await;
     let (sender, receiver) = tokio::sync::oneshot::channel();
-    let thread = std::thread::Builder::new().name("apart".into()).spawn(move || {
+    let thread = std::thread::Builder::new().name("detached".into()).spawn(move || {
         let result = work();
         drop(guard);
         // The receiver is gone if the daemon has stopped in the meantime.

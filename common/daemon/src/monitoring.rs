@@ -171,7 +171,7 @@ mod tests {
         assert!(taken.contains(&address.to_string()) && taken.contains("`metrics`"), "{taken}");
     }
 
-    /// Sends a request during which the server may close the connection.
+    /// Sends a request and ignores I/O errors, because the server may close the connection early.
     async fn send_request_ignoring_reset(address: SocketAddr, request: &str) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let _ = stream.write_all(request.as_bytes()).await;

@@ -28,7 +28,7 @@ pub struct JobStatus {
     /// Agencies that are not connected.
     #[serde(default)]
     pub missing: Vec<String>,
-    /// The reason that the job failed or is waiting. Empty otherwise.
+    /// Why the job has ended or is waiting.
     #[serde(default)]
     pub reason: String,
 }

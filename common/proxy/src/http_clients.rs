@@ -153,7 +153,7 @@ mod tests {
             agent.get(format!("https://{target}/")).call().unwrap_err().to_string()
         };
         let error = error_with(&format!("http://me:p%40:ss@{proxy_address}"));
-        assert!(error.contains("403") && error.contains("of HTTPS_PROXY"), "{error}");
+        assert!(error.contains("403") && error.contains("set by HTTPS_PROXY"), "{error}");
         let head = proxy_thread.join().unwrap();
         assert!(head.starts_with(&format!("CONNECT {target} ")), "{head}");
         // The credentials are `me:p@:ss` in Base64.

@@ -81,10 +81,10 @@ impl JobPrivacy {
 
     /// The guarantee against an adversary.
     ///
-    /// Replacing ideal noise and ideal masks by real ones deducts from delta `(1 + e^epsilon)` times the distance
-    /// between the ideal and the real distribution, where epsilon is the value being computed. The deductions are
-    /// therefore evaluated at `at_epsilon`, slightly above the current estimate, and the computation repeats until the
-    /// resulting epsilon is at most `at_epsilon`.
+    /// Real noise and masks differ from ideal ones, so delta is reduced by `(1 + e^epsilon)` times the distance between
+    /// the ideal and the real distribution, where epsilon is the value being computed. The deductions are therefore
+    /// evaluated at `at_epsilon`, slightly above the current estimate, and the computation repeats until the resulting
+    /// epsilon is at most `at_epsilon`.
     ///
     /// # Errors
     /// As [`JobPrivacy::rdp`], or [`DpError::DeltaExhausted`] if the deductions exceed half of delta (then no guarantee

@@ -1,7 +1,8 @@
 //! The privacy guarantee of a whole job: the composition of its releases (noisy sums) against each adversary, after
 //! deducting failure probabilities and approximation errors from delta.
 //!
-//! The result depends only on public parameters, not on the survivors, the samples or the released values.
+//! The result depends only on public parameters, not on which nodes survive, which records are sampled or which values
+//! are released.
 
 mod estimate;
 mod job;
@@ -95,9 +96,9 @@ impl Adversary {
         }
     }
 
-    /// Whether the guarantee relies on secure aggregation. It does not if the adversary sees only the sum, if all other
-    /// nodes have revealed their masks, or if the ledger counts only the noise of the node that holds the privacy
-    /// unit's data.
+    /// Whether the guarantee relies on secure aggregation. It does not if the adversary sees only the sum, if the
+    /// adversary includes all other nodes and so knows every mask, or if the ledger counts only the noise of the node
+    /// that holds the privacy unit's data.
     pub fn relies_on_masking(self, noise: NoiseScope) -> bool {
         match self {
             Self::Aggregator => noise != NoiseScope::Central,

@@ -60,7 +60,7 @@ fn non_finite_is_exactly_zero_and_the_clamp_holds() {
     assert_eq!(quantise(&[1e300, -1e300], 1.0, i64::MAX, &mut rng), [1 << 50, -1 << 50]);
 }
 
-/// Compares with `ceil(x - U)`, up to the largest clamp of a release.
+/// Compares with `ceil(x - U)`, for magnitudes up to 2^31 - 1, the largest clamping bound that a release can have.
 #[test]
 fn agrees_with_the_ceiling_for_large_values() {
     let limit = 2_147_483_647.0;

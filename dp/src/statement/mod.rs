@@ -25,7 +25,7 @@ pub use wording::Wording;
 
 /// The newest statement format.
 ///
-/// - 1: states the guarantee against the public assuming no dropouts.
+/// - 1: assumes no dropouts in the guarantee against the public.
 /// - 2: allows for dropouts in that guarantee.
 /// - 3: adds accounting by privacy loss distributions, simulations, and trust assumptions for jobs without noise.
 /// - 4: has the fields and claims of format 3 in [`Wording::Standard`].

@@ -13,7 +13,8 @@ pub struct Context {
     pub agencies: Vec<String>,
     /// Maximum number of records used per person (`u32::MAX` for no limit), or `None` if the privacy unit is a record.
     pub records_per_person: Option<u32>,
-    /// Whether the sums have no noise. Contributions are then not clipped, and may be as large as 2^40 in total.
+    /// Whether the sums have no noise. Contributions are then not clipped, but the encoding clamps each value of an
+    /// agency's sum to a magnitude of 2^54.
     pub is_exact: bool,
 }
 

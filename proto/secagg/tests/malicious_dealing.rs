@@ -214,7 +214,7 @@ fn bad_parcels_to_many_name_the_dealer_although_the_attempt_ends() {
     let expected_text =
         "shares between it and node 0, 1, 3 were refused by their recipient".to_owned();
     assert_eq!(outcome.evicted, BTreeMap::from([(CHEATER, expected_text)]));
-    // The complaints were sent before their nodes stopped.
+    // Each cheated holder sends its complaint, and then stops with a fault because too few nodes remain.
     assert_eq!(outcome.complaints.len(), 3);
     for complainant in [0, 1, 3].map(NodeIndex) {
         let expected_text =

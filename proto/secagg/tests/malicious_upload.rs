@@ -3,7 +3,7 @@
 //! `assert_cheater_evicted` states whether the vector is in the sum, which it is only if the sender cheated after a
 //! complete upload.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests may panic")]
 
 use crate::common;
 
@@ -116,7 +116,7 @@ fn nonzero_padding_bits_evict_the_sender() {
     let outcome = run(&mut cluster, &view, &vectors, script);
     assert_eq!(
         outcome.evicted[&CHEATER],
-        "sent 3 bytes in chunk 0; expected 3 bytes for 3 lanes of 7 bits"
+        "sent 3 bytes in chunk 0; expected 3 bytes for 3 lanes of 7 bits, with all padding bits zero"
     );
     assert_eq!(outcome.unmasked.unwrap().1, set_of_six(&[0, 1, 3, 4, 5]));
 }

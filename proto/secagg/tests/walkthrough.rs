@@ -70,9 +70,10 @@ fn five_nodes_complete_a_round_with_one_dropout() {
         ServerRound::open(&cluster.server, &cluster.facts, view.clone(), NodeSet::full(5)).unwrap();
 
     // R1. Each node compares the invitation with its own model hash, parameters and round number, and computes the
-    // context itself. It draws two seeds: b generates its self mask, and z encrypts its edges (the secrets behind its
-    // pairwise masks). It deals Shamir shares of both seeds to all nodes. The caller stores the advanced key ratchet
-    // before it sends the commit.
+    // context (the hash that identifies this attempt) itself. It draws two seeds: b generates its self mask, and z
+    // encrypts its edges (the secrets behind its pairwise masks). It deals Shamir shares of both seeds to all nodes.
+    // The caller stores the advanced key ratchet before it sends the commit, the signed message that carries those
+    // shares. The ratchet derives fresh keys for every attempt.
     let mut nodes = BTreeMap::new();
     let mut commits = Vec::new();
     for (node, message) in sends(invitations) {

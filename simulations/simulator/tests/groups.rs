@@ -36,7 +36,7 @@ fn run(out: &Path, criterion: &str) -> Summary {
         declared: &declared,
         trainer: TrainerKind::Reference,
         seed: scenario.seed,
-        // Use the full protocol, because the verdicts below refer to certificates.
+        // Use the full protocol, because the tests expect `verify` to report certified rounds.
         conditions: &Conditions { protocol: Protocol::Full, ..Conditions::default() },
     };
     let outcome = rounds::run(&setup, &mut |_| ()).unwrap();

@@ -78,7 +78,7 @@ fn show(bar: &ProgressBar, status: &JobStatus, agencies: usize) {
     }
     bar.set_position(status.round.into());
     let mut message = match status.state {
-        State::Waiting => format!("waiting for the agencies {}", status.reason),
+        State::Waiting => format!("not started yet. {}", status.reason),
         _ => format!("{} of {agencies} agencies in the last sum", status.survivors_last.len()),
     };
     if status.attempt > 0 {

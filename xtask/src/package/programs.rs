@@ -74,8 +74,8 @@ fn command(repo: &Repo, profile: Profile, trainer: bool) -> Command {
     }
     args.push("--message-format=json-render-diagnostics");
     let mut command = cargo(repo, args);
-    // Omitting this machine's libtorch path forces the trainer to be relinked. Keep the path in development packages,
-    // which are not distributed.
+    // Only release packages omit this machine's libtorch path. Development packages are not distributed, so they keep
+    // the path, which avoids relinking the trainer.
     if profile == Profile::Release {
         command.env(NO_RPATH, "1");
     }

@@ -43,12 +43,12 @@ impl Venv<'_> {
         println!("  installing {name} into {} (several minutes, first run only)", folder.display());
         let install = || {
             let pip = ["-m", "pip", "install", "--disable-pip-version-check", "--no-input"];
-            run("make", Command::new("python3").args(["-m", "venv", "--clear"]).arg(folder))?;
+            run("create", Command::new("python3").args(["-m", "venv", "--clear"]).arg(folder))?;
             let requirement_arguments =
                 self.requirements.iter().flat_map(|file| [Path::new("-r"), file.as_path()]);
             run("pip", Command::new(&python).args(pip).args(requirement_arguments))?;
             let install_without_deps = |package| {
-                run("alone", Command::new(&python).args(pip).args(["--no-deps", package]))
+                run("pip-no-deps", Command::new(&python).args(pip).args(["--no-deps", package]))
             };
             self.no_deps_package.map_or(Ok(()), install_without_deps)
         };

@@ -184,7 +184,8 @@ impl Mapping {
         }
     }
 
-    /// Returns the table's location within the file, as declared under `[file]`.
+    /// Returns the table's location within the file (sheet, archive member, layout and lines to skip), as declared
+    /// under `[file]`.
     pub fn part(&self) -> &Part {
         &self.part
     }

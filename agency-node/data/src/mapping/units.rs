@@ -70,7 +70,7 @@ pub(super) fn conversion(text: &str) -> Result<(f64, f64), String> {
     if from.1 != to.1 {
         let (name, dimension) = (from.0, from.1);
         return Err(format!(
-            "unit = {text:?}: {name} is a {dimension}, but {} is a {}; for a conversion that depends on \
+            "unit = {text:?}: {name} is a unit of {dimension}, but {} is a unit of {}; for a conversion that depends on \
              the substance, set `scale` instead of `unit`",
             to.0, to.1
         ));
@@ -117,7 +117,7 @@ mod tests {
     fn invalid_conversion_error_gives_the_cause() {
         for (text, expected_message) in [
             ("lb", "F -> C"),
-            ("lb -> cm", "a mass and cm a length"),
+            ("lb -> cm", "lb is a unit of mass, but cm is a unit of length"),
             ("lb -> st", "no unit \"st\""),
         ] {
             let error = conversion(text).unwrap_err();

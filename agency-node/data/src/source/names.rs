@@ -15,7 +15,7 @@ pub fn column_key(name: &str) -> String {
     fold(name)
 }
 
-/// Appends a column to a selection, and returns its position in the rows.
+/// Appends a column to the list of columns to read, and returns the index of its cell in each row that is read.
 pub(crate) fn push_column(wanted: &mut Vec<String>, column: &str) -> usize {
     wanted.push(column.to_owned());
     wanted.len() - 1

@@ -26,8 +26,8 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
     let refusal = |problem: &str| Err(DataError::Unsupported(problem.to_owned()));
     let is_packed = container != Container::Plain;
     let has_header = !matches!(format, Format::Jsonl | Format::Fixed);
-    // No record may make a registered table unreadable, so in a registered table only the header line is checked for
-    // the signature (magic bytes) of another file format.
+    // The content of one data row must never make a registered dataset unreadable, so in such a dataset only the header
+    // line is checked for the signature (magic bytes) of another file format.
     let signature = match (options.is_registered, has_header) {
         (false, _) => &start[..],
         (true, true) => first_line(&start),

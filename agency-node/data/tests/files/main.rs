@@ -13,8 +13,8 @@ use tributary_data::source::{self, CsvDialect, Layout, Row};
 
 use self::writers::{gzip, workbook, zip};
 
-/// Reads a file as registration does. Returns the table with `|` between rows and `,` between cells, or the error
-/// message.
+/// Reads a file as a node does when a dataset is registered. Returns the table with `|` between rows and `,` between
+/// cells, or the error message.
 fn read(name: &str, content: &[u8], mapping: &str) -> Result<String, String> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join(name);

@@ -266,7 +266,8 @@ impl BudgetAccount {
         Ok(())
     }
 
-    /// Adds another ledger's spending, even if it exceeds the limit. If the limit is exceeded, no further job fits.
+    /// Adds another ledger's spending, even if the total then exceeds the limit. If the limit is exceeded, no further
+    /// job fits.
     pub(super) fn absorb(
         &mut self,
         spent: Spent,

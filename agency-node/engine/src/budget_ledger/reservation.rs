@@ -71,7 +71,7 @@ impl Reservation {
         Spent { rdp, gaussian: grant.gaussian_cost(|kind, _| self.used(*kind)) }
     }
 
-    /// Returns the cost in Gaussian differential privacy of one more release of a kind.
+    /// Returns the cost, in Gaussian differential privacy, of one more release of the kind `next`.
     pub(super) fn marginal_gaussian_cost(&self, next: Operation) -> f64 {
         let Some(grant) = &self.grant else { return 0.0 };
         let cost_with_release =

@@ -47,7 +47,7 @@ impl Charge {
 impl BudgetAccount {
     /// Returns the charges of the 365 days up to `now` plus all open reservations. If `now` is `None`, all charges
     /// count. In Gaussian differential privacy a job with any charge in that period counts with all its releases,
-    /// because its first release is the most expensive and the later ones alone would understate the cost.
+    /// because its first release carries a one-time charge and the later ones alone would understate the cost.
     pub(super) fn committed_in_last_year(&self, now: Option<OffsetDateTime>) -> Spent {
         self.spent_in_last_year(now, true)
     }

@@ -42,7 +42,7 @@ pub struct Approval {
     pub own_networks: bool,
     /// For a job, the columns that the job reads although the dataset card hid them at signing time. The approval
     /// permits reading these columns. Columns hidden later are not covered. `None` if the signing software did not
-    /// record this.
+    /// record the hidden columns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hidden: Option<Vec<String>>,
     /// For a passkey, random bytes in hex that prevent the replay of an earlier assertion.

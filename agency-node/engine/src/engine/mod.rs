@@ -418,8 +418,8 @@ impl Engine {
         }
     }
 
-    /// Replaces the consent state. The driver calls this before the first frame, and before every frame that follows a
-    /// change.
+    /// Replaces the consent state. The driver calls this before the first frame, and again before the next frame
+    /// whenever the consent state has changed.
     pub fn set_consent(&mut self, consent: Consent) {
         if self.consent != consent {
             self.study_replies.invalidate();

@@ -101,7 +101,7 @@ impl Engine {
             {
                 out.push(Output::Note(format!(
                     "study {hash} is refused: it gives project {project} terms that differ from its charter \
-                     {existing_charter}, and a project never changes; ask the aggregator's operator"
+                     {existing_charter}, and a charter cannot be changed; ask the aggregator's operator"
                 )));
                 return out.push(reply(StudyAnswer::Refused));
             }

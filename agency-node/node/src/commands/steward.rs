@@ -44,8 +44,8 @@ pub enum Steward {
         #[arg(long, value_name = "HEX", conflicts_with = "passphrase_file")]
         public: Option<String>,
         /// Register the passkey that the steward has created at the desk (the stewards' web interface). Get the
-        /// passkey's fingerprint from the steward, in person or by telephone: the agency's sign-in alone does not show
-        /// whose passkey it is.
+        /// passkey's fingerprint from the steward, in person or by telephone: an administrator of the agency's identity
+        /// provider could sign in as the steward and create a passkey.
         #[arg(long, value_name = "FINGERPRINT", conflicts_with_all = ["key", "public", "passphrase_file", "no_passphrase"])]
         passkey: Option<String>,
     },

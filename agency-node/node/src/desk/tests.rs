@@ -388,9 +388,9 @@ async fn approval_from_a_page_loaded_before_a_refusal_is_rejected() {
             let after = page.split(&format!("name=\"{name}\" value=\"")).nth(1).unwrap();
             after.split('"').next().unwrap()
         };
-        let (version, before) = (hidden("version"), hidden("before"));
+        let (version, last_refusal) = (hidden("version"), hidden("before"));
         let terms =
-            [("what", "approve"), ("valid", "7d"), ("version", version), ("before", before)];
+            [("what", "approve"), ("valid", "7d"), ("version", version), ("before", last_refusal)];
         site.form(&address, &terms).await
     };
     let stale_page = site.get(&address).await;

@@ -55,7 +55,7 @@ pub enum LockError {
 }
 
 impl DirLock {
-    /// Takes the lock for a command, without waiting.
+    /// Takes the lock for a command. It retries briefly, but does not wait for a holder to finish.
     ///
     /// # Errors
     /// [`LockError::Held`] names the holder.

@@ -1,4 +1,5 @@
-//! Tests of the daemon's output processing on machines that may crash at any moment.
+//! Tests that the daemon stores each privacy budget charge durably before it sends the vector, even on a machine that
+//! may crash at any moment.
 
 mod crash;
 mod disk;

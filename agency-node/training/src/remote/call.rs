@@ -133,7 +133,8 @@ pub(super) enum Answer {
         outputs: usize,
         window_tokens: usize,
     },
-    /// Followed by `length` f64 values.
+    /// Followed by `length` f64 values. `non_finite` counts the privacy units that were left out of the sum because
+    /// their gradient was not finite.
     Sum {
         length: usize,
         non_finite: usize,

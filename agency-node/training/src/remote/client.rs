@@ -295,7 +295,7 @@ impl Trainer for RemoteTrainer {
             return Ok(sum);
         }
         let message =
-            "the trainer program returned a sum that is impossible for units within the clip norm"
+            "the trainer program returned a clipped sum with an impossible norm, length or count of privacy units"
                 .into();
         Err(TrainerError::Backend { trainer: NAME, message })
     }

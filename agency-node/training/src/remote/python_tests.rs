@@ -45,6 +45,7 @@ fn sandbox_allows_only_base_models_libraries_and_devices() {
     child.stdin.take().unwrap().write_all(json!(confinement).to_string().as_bytes()).unwrap();
     // In the script's report, `calls` and `files` are true if system calls and file access are restricted. `tried` is
     // the number of actions that the script attempted in the sandbox, and `possible` lists those that succeeded.
+    // `tests/confined.py` defines the actions.
     let found: Value = serde_json::from_slice(&child.wait_with_output().unwrap().stdout).unwrap();
     assert_eq!((&found["calls"], &found["tried"]), (&json!(true), &json!(16)));
     let possible = found["possible"].as_array().unwrap();

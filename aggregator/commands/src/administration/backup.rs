@@ -179,7 +179,7 @@ async fn restore(file: &Path, dir: &DataDirArg, keys: Option<PathBuf>) -> anyhow
         let status = JobStatus::from_job(&StoredJob::new(job.clone()));
         println!(
             "  job {} was at round {} of {}: it resumes unless its agencies are at a later round. In that case it waits, \
-             and keeps its slot at those agencies, until you restore a newer backup or cancel the job",
+             and counts as running at those agencies, until you restore a newer backup or cancel the job",
             job.id, status.round, status.rounds
         );
     }

@@ -39,7 +39,8 @@ impl Settings {
         toml::from_str(&text).with_context(|| format!("{}", file.display()))
     }
 
-    /// Returns the message, with its remedy, for an expired or revoked certificate.
+    /// Returns the message, with its remedy, for an expired or revoked certificate. For an identity from a token, the
+    /// remedy continues the advice in `error`.
     pub fn reconnect_advice(&self, folder: &Path, error: &TransportError) -> String {
         let Some(portal) = &self.portal else {
             return format!(

@@ -89,8 +89,8 @@ impl Caller {
         }
     }
 
-    /// Returns the member if the caller may cancel and rearrange only their own jobs, and `None` if there is no
-    /// restriction.
+    /// Returns the member if the caller may manage (for example cancel, hold or resume) only their own jobs, and `None`
+    /// if there is no restriction.
     pub fn required_owner(&self) -> Option<&Member> {
         self.member().and_then(required_owner)
     }
@@ -111,7 +111,8 @@ impl fmt::Display for Caller {
     }
 }
 
-/// Returns `member` if they may cancel and rearrange only their own jobs, and `None` for an operator.
+/// Returns `member` if they may manage (for example cancel, hold or resume) only their own jobs, and `None` for an
+/// operator.
 pub fn required_owner(member: &Member) -> Option<&Member> {
     match member {
         Member::Person(Role::Operator, _) => None,

@@ -4,8 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The kinds of notification that the aggregator sends, by their names in `[[follow]]`. The first four concern jobs,
-/// `revoked` and `enrolled` concern members, and `withdrawn` concerns a dataset. `certificate-ends` warns that a
-/// certificate expires soon.
+/// `revoked` and `enrolled` concern members of the federation, and `withdrawn` concerns a dataset. `certificate-ends`
+/// warns that a certificate expires soon.
 pub const NOTICE_KINDS: [&str; 14] = [
     "waits",
     "ended",

@@ -134,7 +134,7 @@ impl DataDir {
         self.store_with(&self.store_settings()?).await
     }
 
-    /// Opens the store that `settings` name.
+    /// Opens the store configured in `settings`.
     ///
     /// # Errors
     /// As [`Self::store`].
@@ -239,7 +239,7 @@ impl DataDir {
         Ok(path)
     }
 
-    /// Opens the store that `settings` name, creating an empty one if necessary.
+    /// Opens the store configured in `settings`, creating an empty one if necessary.
     ///
     /// # Errors
     /// As [`Store::open`] or [`Store::create`].

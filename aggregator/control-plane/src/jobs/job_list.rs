@@ -243,7 +243,7 @@ mod tests {
             ("toy-1", TOY, "researcher/ada", 1_800_000_000),
             ("toy-2", &stays, "researcher/ada", 1_800_000_060),
             ("toy-3", &stays, "operator/bob", 1_800_086_400),
-            ("toy-4", "of another version", "local", 1_800_086_400),
+            ("toy-4", "a job file that this version cannot parse", "local", 1_800_086_400),
         ] {
             store.submit(id, "toy", text, submitter, at, None).await.unwrap();
         }

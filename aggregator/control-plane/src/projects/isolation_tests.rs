@@ -133,7 +133,7 @@ async fn a_study_ends_with_its_project_at_the_latest() {
 }
 
 #[tokio::test]
-async fn an_older_study_reads_as_if_the_hidden_dataset_were_withdrawn() {
+async fn study_status_shows_no_offer_once_a_project_hides_the_dataset() {
     let (_dir, store) = store_with_flights().await;
     let study = request_study(&store, "", EVE).await.unwrap().hash.to_string();
     create(&store, "cardio", "hide_datasets = true").await.unwrap();

@@ -43,8 +43,9 @@ pub trait QueryBackend {
     /// Returns the jobs visible to the user, oldest first.
     fn jobs(&mut self) -> impl Future<Output = Result<Vec<JobStatus>, Self::Error>> + Send;
 
-    /// Returns whether the job, found by the query's derived name, has this specification. Older versions did not
-    /// reserve such names for queries, so an old job can have the name and a different specification.
+    /// Returns whether the job has this specification. The job was found by its name, which is derived from the query.
+    /// Older versions did not reserve such names for queries, so an old job can have the name and a different
+    /// specification.
     fn has_spec(
         &mut self,
         job: &str,

@@ -49,8 +49,7 @@ pub struct Coordinator {
     stage: Stage,
     epoch: u32,
     /// The outcome of the newest key epoch, including the nodes that hold its keys. A node that reports lacking the
-    /// keys cannot take part in attempts, but a node is never added to the key holders because it claims to have the
-    /// keys.
+    /// keys cannot take part in attempts, but merely claiming to have them never makes a node a key holder.
     epoch_facts: Option<EpochFacts>,
     /// The number of the next attempt within the current round, counted from 0.
     next_attempt: u16,

@@ -75,7 +75,8 @@ async fn invalid_study_shows_field_errors_and_keeps_the_input() {
     assert_eq!(site.store.study_changes().await.unwrap(), before);
 }
 
-/// Without preselection, the query would wait for data stewards who have already approved the study.
+/// If the study were not preselected, the query would wait for a separate approval from data stewards who have already
+/// approved the study.
 #[tokio::test]
 async fn covering_study_is_preselected_until_it_is_closed() {
     let site = Site::start("").await;

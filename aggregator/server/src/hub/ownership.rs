@@ -18,7 +18,7 @@ use crate::runner::storing::Writer;
 /// If two checks of the cluster's jobs are further apart than this, a job may have started and ended unobserved.
 const MAX_CHECK_GAP: Duration = Duration::from_secs(2);
 
-/// The hub's view of the jobs of all processes.
+/// This process's view of all unfinished jobs in the cluster.
 #[derive(Debug)]
 pub(super) struct ClusterJobs {
     pub(super) cluster: Arc<Cluster>,

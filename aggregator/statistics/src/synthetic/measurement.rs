@@ -23,7 +23,7 @@ const MAX_TOTAL_CELLS: usize = 200_000;
 /// Maximum distance of a date from 1970-01-01, in days.
 const MAX_DAYS: f64 = 4e6;
 
-/// The estimated number of rows is used only if it is at least this many standard deviations of its noise.
+/// The estimated number of rows is used only if it exceeds this multiple of its noise's standard deviation.
 const MIN_ROWS_TO_NOISE: f64 = 5.0;
 
 /// The number of rows generated for an agency whose row count is neither measured nor declared.

@@ -48,7 +48,7 @@ pub(super) struct JobIndex {
     pub(super) rounds: u64,
     /// A digest of the round certificate of the job's model.
     model: String,
-    /// The hexadecimal hashes of the objects that the backup lacks.
+    /// The hexadecimal hashes of the job's objects that were lost from the object store, and so could not be backed up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) lost: Vec<String>,
 }

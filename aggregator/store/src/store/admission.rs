@@ -200,7 +200,7 @@ mod tests {
             store.migrate(ExpectedFederation::Any).await.unwrap();
             make_older(&store).await;
             let message = store.migrate(ExpectedFederation::Any).await.unwrap_err().to_string();
-            assert!(message.contains("an older version is using it: first:7400"), "{message}");
+            assert!(message.contains("an older version are using it: first:7400"), "{message}");
             assert!(!store.has_table("object").await.unwrap());
             store.release_lease(&process("first:7400")).await.unwrap();
             store.migrate(ExpectedFederation::Any).await.unwrap();

@@ -1,4 +1,5 @@
-//! Tests of exact encoding: rounding, sensitivity, lane capacity, and unchanged serialisation of other releases.
+//! Tests of exact encoding, in which each privacy unit contributes integers before the noise is added: rounding,
+//! sensitivity and lane capacity. A `Release` with another encoding must serialise without the `exact` flag.
 
 use proptest::prelude::*;
 

@@ -8,7 +8,7 @@ use super::*;
 use crate::lanes::{from_lanes, from_narrow_lanes, to_lanes, to_narrow_lanes};
 
 #[test]
-fn declared_maxima_make_narrow_lanes() {
+fn fewer_units_per_node_give_narrower_lanes() {
     let bits = |max_units_per_node| {
         let p = ReleaseParameters { max_units_per_node, ..parameters() };
         Release::derive(&p).unwrap().lane_bits

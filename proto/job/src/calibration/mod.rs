@@ -8,7 +8,8 @@
 //! The privacy accountant, the budget ledger and the protocol treat a calibration round as a training round: it has the
 //! same sampling rate, clip norm, vector length and noise. Only each record's contribution differs ([`Statistic`]). The
 //! parameters stay fixed until the last round folds the correction into the output layer, so a released model needs no
-//! extra step. An empty round is one whose attempt failed, so that it has no sum. This module does not access records.
+//! extra step. An empty round (one whose attempt failed, so that it has no sum) leaves the correction unchanged. This
+//! module does not access records.
 
 mod fit;
 mod output_layer;
@@ -256,7 +257,7 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
 fn check_support(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str> {
     let (privacy, training) = (&spec.privacy, &spec.training);
     if !privacy.mode.is_private() {
-        return Err("mode \"none\" does not clip gradients enough to need a recalibration");
+        return Err("mode \"none\" does not support recalibration, which corrects the bias of private training");
     }
     if training.local.is_some() || privacy.adaptive_clip.is_some() || privacy.compact.is_some() {
         return Err(
@@ -265,7 +266,7 @@ fn check_support(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str
     }
     if spec.evaluation.is_some_and(|evaluation| evaluation.selects_model()) {
         return Err(
-            "early stopping and keep = \"best\" release a model from before the last round",
+            "early stopping and keep = \"best\" may release a model from before the calibration rounds",
         );
     }
     let response = Response::from_job(spec).ok_or("the model predicts no label")?;

@@ -156,12 +156,13 @@ fn oversized_cards_are_rejected() {
 }
 
 #[test]
-fn duo_codes_are_described_and_invalid_ones_rejected() {
+fn data_use_ontology_codes_are_described_and_invalid_ones_rejected() {
     let terms = |permission: &str, modifiers: &[&str]| Terms {
         permission: permission.into(),
         modifiers: modifiers.iter().map(|code| (*code).to_owned()).collect(),
     };
     let valid = terms("DS:MONDO:0005148", &["NCU", "TS:12", "GS:US", "COL"]);
+    // "together with the agency" describes `COL`: users of the data must collaborate with the agency.
     let words = "research on one disease (MONDO:0005148); no commercial use; for 12 months; only in certain \
                  places (US); together with the agency";
     assert_eq!(valid.describe(), words);

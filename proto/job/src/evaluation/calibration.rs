@@ -20,7 +20,7 @@ const MEAN_TOLERANCE: f64 = 0.15;
 const CURVE_TOLERANCE: f64 = 0.05;
 
 /// Divides the 5 % significance level of the bias test, so that a calibrated model gets a false warning about its means
-/// in one of 400 measurements.
+/// with a probability of at most 1/400.
 const FALSE_ALARM_DIVISOR: u32 = 20;
 
 /// The type of a model's predictions.

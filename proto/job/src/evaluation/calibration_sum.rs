@@ -62,8 +62,8 @@ impl Calibration {
                     constant: (classes.len() as f64).ln(),
                     margin: z_score(1) * counts.log_loss_noise(source.sigma),
                 };
-                // Do not test the mean for bias: its tolerance is relative to the error rate, and would be far too
-                // strict for a rate near 0. The calibration curve is still tested.
+                // Do not test the mean for bias: that test's tolerance is relative to the misclassification rate, and
+                // would be far too strict for a rate near 0. The calibration curve is still tested.
                 let outcome = "the most probable class".to_owned();
                 (PredictionKind::TopClass, loss, Mean { outcome, overall, is_biased: false })
             }

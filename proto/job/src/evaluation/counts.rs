@@ -100,7 +100,8 @@ impl<'a> Counts<'a> {
     }
 
     /// Returns the mean absolute error and the mean baseline loss of a regression, each scaled to `[0, 1]`; see
-    /// [`super::regression_contribution`].
+    /// [`super::regression_contribution`]. A record with scaled error `a` and scaled baseline loss `b` adds `a (1 - b)`
+    /// to `error_only`, `(1 - a) b` to `baseline_only` and `a b` to `both`.
     pub(super) fn regression_means(&self) -> Option<[f64; 2]> {
         let (Bins::Regression { .. }, [_, baseline_only], [error_only, both]) =
             (self.bins, self.low, self.high)

@@ -7,7 +7,7 @@
 pub(super) struct Cholesky(Vec<Vec<f64>>);
 
 impl Cholesky {
-    /// Factorises a matrix with `ridge` added to its diagonal; `None` if that is not positive definite.
+    /// Factorises a matrix with `ridge` added to its diagonal; `None` if the resulting matrix is not positive definite.
     pub(super) fn factorise(matrix: &[Vec<f64>], ridge: f64) -> Option<Self> {
         let mut rows = matrix.to_vec();
         for i in 0..rows.len() {

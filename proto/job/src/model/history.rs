@@ -47,7 +47,7 @@ impl Evaluations {
     }
 
     /// Decodes canonical bytes, given the parameter count and the `planned` length of each sum; `None` if they do not
-    /// match. Allocation is bounded by the input, even if it claims many short sums.
+    /// match. Allocation is bounded by the size of `bytes`, whatever number of sums their header claims.
     pub(crate) fn decode(bytes: &[u8], parameters: usize, planned: usize) -> Option<Self> {
         let bytes = bytes.strip_prefix(TAG)?;
         let (count, bytes) = read_u32(bytes)?;

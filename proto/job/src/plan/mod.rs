@@ -166,7 +166,7 @@ impl Plan {
         if is_over { None } else { self.operation(state.completed) }
     }
 
-    /// Returns the number of spare training attempts that are charged in advance.
+    /// Returns the number of spare training attempts (retries) for which privacy budget is reserved in advance.
     #[must_use]
     pub fn reserved_spare_attempts(&self) -> u32 {
         if self.main.operation.is_training() {

@@ -34,7 +34,7 @@ pub enum Key {
         first: i64,
         /// Number of bands.
         count: u32,
-        /// The label of band k is the number `k * times`.
+        /// The multiplier in SQL's `FLOOR(x / width) * times`: band k is labelled `k * times`.
         times: f64,
     },
 }

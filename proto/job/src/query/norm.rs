@@ -11,8 +11,8 @@
 //! can reach different tables. In a person count, each person adds 1 to at most `records` cells, and to no more cells
 //! than exist.
 //!
-//! If the query also has sums over rows, person counts are scaled up. Otherwise the noise that hides a person's many
-//! rows would swamp a count that the person changes by only 1.
+//! If the query also has sums over rows, person counts are scaled up before the noise is added. Otherwise the noise
+//! that hides a person's many rows would swamp a count that the person changes by only 1.
 //!
 //! Up to manifest version 9, every row was assumed to reach all tables, and every person to reach `records` cells. That
 //! bound was conservative.

@@ -6,7 +6,8 @@
 //! suffices. Every combination of the columns' values is assumed possible, which can only overestimate what a row
 //! reaches.
 //!
-//! All parties must get the same result, so manifest version 10 fixes the search order and the search budget.
+//! All parties must get the same result, so the search order and the search budget are part of the definition of
+//! manifest version 10, and must not change.
 
 use std::cmp::Reverse;
 

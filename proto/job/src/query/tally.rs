@@ -34,7 +34,7 @@ pub struct Tally {
 }
 
 /// Sums of powers and products of one or two columns, over the rows in which none of these columns is missing, and the
-/// count of the remaining rows.
+/// count of the rows in which any is missing.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Moments {

@@ -102,7 +102,8 @@ impl PlanInputs<'_> {
     }
 
     /// Plans a measurement operation, sampling large tables. `share` bounds a coordinate's expected total as a fraction
-    /// of the record count: the holdout fraction, or a per-record weight below 1.
+    /// of the record count. For example, `share` is the holdout fraction if only held-out records contribute, or a
+    /// record's weight if that is below 1.
     pub(super) fn plan_measurement(
         &self,
         kind: Operation,

@@ -201,7 +201,8 @@ impl LocalSpec {
     }
 }
 
-/// The schema default of derived settings, so that the settings reference shows none.
+/// Returns `None` as the schema default of a setting whose default is derived, so that the settings reference shows no
+/// fixed default.
 pub(super) fn no_schema_default() -> Option<u32> {
     None
 }

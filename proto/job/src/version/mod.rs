@@ -18,7 +18,8 @@
 //! - 13: all jobs and queries with noise, which pay for dropouts and retries (in noise or privacy budget) only when
 //!   those happen; also the features in `version/thirteen.rs`.
 //!
-//! All other jobs have at most version 3.
+//! All other jobs have at most version 3. If an agency's software is older, a job can fall back to an earlier version
+//! that supports the job's features: see [`Version::known_for`].
 
 mod feature;
 pub(crate) mod legacy;
@@ -35,8 +36,7 @@ pub(crate) use twelve::has_holdout_split;
 /// The newest supported manifest version.
 pub const MANIFEST_VERSION: u32 = 13;
 
-/// The newest version for a job that trains from scratch with an explicit noise multiplier or no noise, unless it
-/// evaluates or needs [`Version::WITH_HEADROOM`].
+/// The number of [`Version::FRESH`].
 pub const FRESH_VERSION: u32 = 3;
 
 /// A supported manifest version.
@@ -47,7 +47,8 @@ impl Version {
     /// The newest version.
     pub const NEWEST: Self = Self(MANIFEST_VERSION);
 
-    /// The newest version for a job that trains from scratch with an explicit noise multiplier or no noise.
+    /// The version of a job that trains from scratch, unless [`Self::known_for`] selects a later one for the job's
+    /// features, noise, evaluation or table sizes.
     pub const FRESH: Self = Self(FRESH_VERSION);
 
     /// The first version that can continue another job's model.
@@ -111,7 +112,8 @@ impl Version {
         self.0
     }
 
-    /// Returns the version for a job with an explicit noise multiplier whose counts need no extra headroom.
+    /// Returns a job's fallback version, based on the features that the job uses. [`Self::known_for`] may select a
+    /// later version that all agencies support, for example because the job has noise or needs headroom.
     #[must_use]
     pub fn default_for(spec: &JobSpec, is_continuation: bool) -> Self {
         match (&spec.query, is_continuation) {
@@ -213,8 +215,8 @@ impl Version {
         self >= Self::WITH_DATES
     }
 
-    /// Whether every agency randomly samples the rows that it uses for each person. Up to version 9, older software
-    /// takes the first rows in its table.
+    /// Whether every agency randomly samples the rows that it uses for each person. A job of version 9 or earlier may
+    /// include nodes that have not been upgraded, and those nodes take each person's first rows.
     #[must_use]
     pub fn draws_rows_of_persons(self) -> bool {
         self >= Self::WITH_DATES
@@ -242,8 +244,9 @@ impl Version {
         self >= Self::WITH_LOSS_ACCOUNTANT
     }
 
-    /// Whether evaluations count each person once if at least `MIN_PERSONS_TO_COUNT_ONCE` persons are held out. Up to
-    /// version 10, a person's weight increased with the differences between the predictions for that person's records.
+    /// Whether evaluations count each person once, as the mean of their records, if at least
+    /// `MIN_PERSONS_TO_COUNT_ONCE` persons are held out. Up to version 10, a person's records were always summed and
+    /// clipped, which gave more weight to a person whose predictions fell into different bins.
     #[must_use]
     pub fn counts_persons_once(self) -> bool {
         self >= Self::WITH_LOSS_ACCOUNTANT

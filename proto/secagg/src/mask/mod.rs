@@ -9,7 +9,7 @@
 //! tile      applies many masks in one pass, in cache-sized tiles and on several threads
 //! stream    applies the mask of one key to any range of lanes
 //! kernel    selects a kernel (an AES-CTR implementation) that the CPU supports
-//! vaes512, vaes, aesni, neon, module, portable: the six kernels, whose output is identical
+//! vaes512, vaes, aesni, neon, module (for FIPS mode), portable: the six kernels, whose output is identical
 //! ```
 
 #[cfg(target_arch = "x86_64")]

@@ -68,7 +68,7 @@ impl AbortReason {
             Self::TooFewCommits => "too few nodes committed",
             Self::TooFewReady => "too few nodes were ready to upload",
             Self::TooFewUploads => "too few complete uploads arrived",
-            Self::TooFewAcks => "too few survivors acknowledged the manifest",
+            Self::TooFewAcks => "too few survivors acknowledged the list of survivors",
             Self::TooFewShares => "too few survivors sent their shares",
             Self::BadSharing => "a reconstructed seed does not match its owner's commitment",
             Self::TooFewAttestations => "too few survivors computed the same state",

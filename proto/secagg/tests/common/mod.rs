@@ -1,7 +1,7 @@
 //! A deterministic in-memory network for the tests: a cluster of nodes that have completed key agreement (epoch setup),
 //! and rounds in which every message is encoded, may be tampered with in transit, and nodes may crash at any point.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
-#![allow(dead_code, reason = "every test program uses another part of it")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests may panic")]
+#![allow(dead_code, reason = "each test binary uses a different subset of these helpers")]
 
 pub mod attack;
 pub mod keying;

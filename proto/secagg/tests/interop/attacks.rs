@@ -46,7 +46,7 @@ pub const LIES: [Lie; 17] = [
         relay.quorum.push((NodeIndex(4), node_4.unwrap().sign(&statement.0)));
         relay.signed_by(by).into()
     }),
-    lie!("shares of other nodes", ShareRelay, |by, relay| {
+    lie!("senders are not the committed peers", ShareRelay, |by, relay| {
         relay.parcels.swap(0, 1);
         relay.signed_by(by).into()
     }),
@@ -55,14 +55,14 @@ pub const LIES: [Lie; 17] = [
         grant.signed_by(by).into()
     }),
     // A node accepts at most 16 upload requests (turns) per attempt.
-    Lie("a turn too often", |_, message| {
+    Lie("too many upload turns", |_, message| {
         (message.kind() == Kind::UploadTurn).then(|| vec![message.clone(); 17])
     }),
-    lie!("another root of this node", SurvivorManifest, |by, manifest| {
+    lie!("wrong root hash for this node's vector", SurvivorManifest, |by, manifest| {
         manifest.roots.reverse();
         manifest.signed_by(by).into()
     }),
-    lie!("granted another set", SurvivorManifest, |by, manifest| {
+    lie!("does not match the upload grant", SurvivorManifest, |by, manifest| {
         manifest.granted_hash = Digest::ZERO;
         manifest.signed_by(by).into()
     }),
@@ -74,7 +74,7 @@ pub const LIES: [Lie; 17] = [
         quorum.tags.iter_mut().for_each(|(_, tag)| tag[0] ^= 1);
         quorum.into()
     }),
-    lie!("a piece of another length", SumChunk, |_by, chunk| {
+    lie!("a sum chunk has the wrong length", SumChunk, |_by, chunk| {
         chunk.data = chunk.data[1..].into();
         chunk.into()
     }),
@@ -128,7 +128,7 @@ pub const SETUP_LIES: [Lie; 9] = [
         roll.into()
     }),
     // A revealed coin (a node's randomness for the graph) differs from the one that the node committed to.
-    lie!("not the hidden one", EpochPeers, |_by, peers| {
+    lie!("does not match its commitment", EpochPeers, |_by, peers| {
         peers.coins[0].1[0] ^= 1;
         peers.into()
     }),
@@ -136,7 +136,7 @@ pub const SETUP_LIES: [Lie; 9] = [
         peers.keys[0].1.x25519[0] ^= 1;
         peers.into()
     }),
-    lie!("others than the peers", EpochPeers, |_by, peers| {
+    lie!("keys do not match the peer list", EpochPeers, |_by, peers| {
         peers.keys.remove(1);
         peers.into()
     }),

@@ -11,7 +11,7 @@ use tributary_training::{Batch, Rows, Trainer, TrainerError};
 use super::column::Column;
 use super::sample::Sample;
 
-/// A column and a permutation of the sample's rows: row `i` takes this column's value from the row at entry `i`.
+/// A column and a permutation of the sample's rows: row `i` takes this column's value from row `permutation[i]`.
 pub(super) type Permutation<'a> = (&'a Column<'a>, &'a [usize]);
 
 /// Evaluates a model on a sample with one column replaced.

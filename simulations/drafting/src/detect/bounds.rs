@@ -26,7 +26,7 @@ const CLAMPING_COST: f64 = 0.15;
 /// fraction of that one's cost.
 const MIN_IMPROVEMENT: f64 = 0.85;
 
-/// A tail is not clamped if the differences within it explain more than this share of a numeric target's variance.
+/// A tail is not clamped if a linear fit within the tail explains more than this share of a numeric target's variance.
 const MAX_LOST_VARIANCE: f64 = 0.005;
 
 /// Room between the last real value and a bound at which sentinels (placeholders such as -999) are clamped, as a share

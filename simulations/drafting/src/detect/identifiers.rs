@@ -37,7 +37,8 @@ const PERSON_WORDS: [&str; 19] = [
     "seqn",
 ];
 
-/// Words for a record.
+/// Words for a record. `p` is included so that `split_suffix` splits `pid`, which `Name::new` then recognises as a
+/// person's identifier.
 const RECORD_WORDS: [&str; 12] = [
     "record",
     "row",

@@ -49,9 +49,10 @@ impl Traffic {
         let chunks = u64::from(shape.dim).div_ceil(CHUNK_LANES as u64);
         let packed = shape.bits.packed_bytes(shape.dim as usize) as u64;
         let vector = packed + chunks * (header + hash + 8);
-        // The locals below are sizes of messages and their parts. A list entry of 66, 34 or 18 bytes is a 2-byte node
-        // index with a signature, a seed share or an authentication tag. The 92 bytes in a parcel are an encrypted pair
-        // of shares with its nonce and tag (`SEALED_SHARES`).
+        // The locals below are sizes of messages and their parts: `manifest` is a `SurvivorManifest`, `quorum` a
+        // `SurvivorQc` and `certificate` a `ResultQc`. A list entry of 66, 34 or 18 bytes is a 2-byte node index with a
+        // signature, a seed share or an authentication tag. The 92 bytes in a parcel are an encrypted pair of shares
+        // with its nonce and tag (`SEALED_SHARES`).
         let parcel = 2 + 2 + 1 + 16 + 92 + 2 * hash;
         let commit = signed_envelope
             + 2 * hash

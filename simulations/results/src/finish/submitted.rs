@@ -6,8 +6,8 @@ use tributary_job::{Job, JobSpec};
 use tributary_federation::evidence::RunDir;
 
 /// Returns the file's job with two kinds of values taken from the evidence: those that `job submit` may override
-/// (study, rounds and number of agencies), and those that it chose for settings that the file leaves unset. Other
-/// settings of the file are unchanged.
+/// (rounds and number of agencies), and those that it filled in for settings that the file leaves unset, including the
+/// study. Other settings of the file are unchanged.
 #[must_use]
 pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
     // Verification reports invalid evidence later.

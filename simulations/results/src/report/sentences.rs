@@ -94,7 +94,7 @@ pub fn result(summary: &Summary) -> String {
     let [better, worse] =
         if summary.less_is_better() { ["below", "above"] } else { ["above", "below"] };
     let lower = if summary.less_is_better() { "higher" } else { "lower" };
-    let is_loss_equal =
+    let is_loss_no_worse =
         summary.pooled_test_log_loss.is_some_and(|pooled| !has_higher_loss(summary, pooled));
     let to_pooled = match summary
         .pooled_quality()
@@ -105,7 +105,7 @@ pub fn result(summary: &Summary) -> String {
         Some(gap) if gap > 0.000_5 => {
             format!(": {gap:.3} {worse} a model trained on pooled data without privacy")
         }
-        Some(_) if is_loss_equal && summary.warning_count() == 0 => {
+        Some(_) if is_loss_no_worse && summary.warning_count() == 0 => {
             ": as good as a model trained on pooled data without privacy".to_owned()
         }
         Some(_) => {

@@ -84,7 +84,7 @@ impl Convergence {
             .filter(|relative_gain| *relative_gain >= min_loss_share);
         let metric =
             |p: &CurvePoint| Some((p.round, p.test_explained.or(p.test_auc).or(p.test_accuracy)?));
-        // A model that is measured by squared error has no quality metric besides its loss.
+        // If any point has none of these three metrics, only the loss is tested.
         let metric: Option<Vec<_>> = points.iter().map(metric).collect();
         let quality =
             metric.and_then(|metric| significant_rise(&metric)).filter(|gain| *gain >= min_gain);

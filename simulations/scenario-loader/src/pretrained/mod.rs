@@ -73,7 +73,8 @@ pub fn find(
     let pinned = table.get("model").and_then(|model| model.get("resolved"));
     let revision = pinned.and_then(|pinned| pinned.get("revision")?.as_str());
     let inspector = transformers::Inspector::new(&table);
-    // Check support before downloading any weights. A pinned job has already been checked.
+    // The inspector is needed for a model that runs in the transformers trainer instead of a built-in one. Check that
+    // this trainer supports the model before downloading any weights. A pinned job has already been checked.
     let check_supported = |config: &Json| {
         if pinned.is_none() && inspector.is_needed(config) {
             inspector.describe(config)?;

@@ -1,4 +1,5 @@
-//! Formats the privacy calculator's results and tables as text.
+//! Formats the privacy calculator's results and tables as text. The *wide* encoding is that of a job without
+//! `privacy.compact`, and "extra noise" is relative to an encoding without rounding.
 
 use std::fmt;
 

@@ -8,7 +8,7 @@ use tributary_federation::secagg::{Rates, calculate};
 use crate::cli::SecaggArgs;
 use crate::progress;
 
-/// Prints the calculation and, unless it is disabled, runs the trial round.
+/// Prints the calculated cost, and runs a trial round unless `--no-round` is given.
 pub fn run(args: &SecaggArgs) -> Result<()> {
     let calculation = calculate(&args.settings, &Rates::measured())?;
     if !args.json {

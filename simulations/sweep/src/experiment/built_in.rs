@@ -18,8 +18,8 @@ use super::results::Run;
 use super::runner::{Runner, SweepOutcome, write_jobs};
 use crate::cells::ProgressCallback;
 
-/// Writes a sweep file that uses the tables in `data`, and its job file, to the `data` subfolder of the results.
-/// Returns the parsed sweep and its cells (one per combination of settings and seed).
+/// Writes a sweep file and its job file to `data/` in the results folder. The sweep reads its tables from the directory
+/// given by the argument `data`. Returns the parsed sweep and its cells (one per combination of settings and seed).
 pub fn load(
     written: &WrittenFiles,
     (name, data): (&str, &DataDir),

@@ -13,7 +13,7 @@ use parquet::schema::types::{Type, TypePtr};
 
 use tributary_federation::tables::text_table::add_line;
 
-/// A column of strings (`Text`), integers (`Whole`) or floats (`Real`). `None` is a missing value.
+/// A column of strings (`Text`), integers (`Integer`) or floats (`Real`). `None` is a missing value.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Column {
     Text(Vec<Option<String>>),

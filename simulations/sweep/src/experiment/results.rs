@@ -31,7 +31,8 @@ pub struct Quality {
     pub auc: f64,
     /// Accuracy over all these records, at threshold 0.5.
     pub accuracy: f64,
-    /// Mean AUC within each agency that can train alone and has held-out records of both classes.
+    /// Mean of the per-agency AUCs, over the agencies that have held-out records of both classes and enough training
+    /// records to train alone (at least five of each class).
     pub own_auc: f64,
     /// Mean accuracy within the same agencies.
     pub own_accuracy: f64,
@@ -43,7 +44,7 @@ pub struct Quality {
 pub struct Run {
     /// The name of the sweep.
     pub problem: String,
-    /// The cell's name, which is also used for its files.
+    /// The name of the run's [`Cell`] (one combination of settings and seed), which is also used for its files.
     pub name: String,
     pub what: TrainingMethod,
     /// The privacy mode or algorithm, followed by the varied settings.

@@ -85,8 +85,9 @@ impl<'a> Runner<'a> {
         let points = experiment.curve.unwrap_or(DEFAULT_CURVE_POINTS);
         let has_other_curve = cell.method == TrainingMethod::Federated && points != legacy_points;
         let curve = has_other_curve.then(|| format!("curve {points}"));
-        // `sites` changes the test tables of personalised models. With numeric predictions, the cached run does not
-        // show which tables were used, so `matches_sites_setting` cannot detect the change.
+        // With the `sites` setting, personalised models are evaluated on each agency's own test table instead of the
+        // common one. With numeric predictions, the cached run does not show which tables were used, so
+        // `matches_sites_setting` cannot detect the change.
         let is_personalised =
             cell.method == TrainingMethod::Federated && !cell.job.training.personal.is_empty();
         let sites =
@@ -367,7 +368,7 @@ pub fn write_jobs(written: &WrittenFiles, cells: &[SweepCell]) -> Result<(), Sim
 
 /// Returns the metric that a learning curve shows.
 fn curve_metric(job: &JobSpec, evaluation: &Evaluation) -> Result<f64, SimulationError> {
-    // For numeric targets, `log_loss` is the mean squared error.
+    // If the model predicts its own input features, `log_loss` holds the mean squared error.
     let error = evaluation.log_loss.filter(|_| job.data.targets_are_features());
     let explained = evaluation.errors.and_then(|errors| errors.explained);
     require_defined(

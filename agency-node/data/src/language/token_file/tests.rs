@@ -58,7 +58,8 @@ fn bert_style_tokenizer() -> Value {
     tokenizer_json(&added, parts)
 }
 
-/// Reads a table with this tokenizer and returns its windows, concatenated. `spec` adjusts the data specification.
+/// Reads a table with this tokenizer and returns its windows, concatenated. With masking, each window ends with the
+/// mask token's ID. `spec` adjusts the data specification.
 fn read(tokenizer: &Value, spec: impl Fn(&mut DataSpec), table: &str) -> Result<Vec<f32>, String> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("tokenizer.json");

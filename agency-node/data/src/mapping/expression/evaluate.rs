@@ -310,7 +310,8 @@ fn integer_literal(node: Option<&Node>) -> usize {
     if let Some(Node::Number(number)) = node { *number as usize } else { 0 }
 }
 
-/// FNV-1a with a final mix, so that a remainder depends on every bit. It partitions tables and provides no privacy.
+/// FNV-1a with a final mix, so that a remainder depends on every bit. The function `part` uses it to partition rows. It
+/// is not cryptographic and provides no privacy.
 fn hash(bytes: &[u8]) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325u64;
     for byte in bytes {

@@ -1,5 +1,6 @@
-//! Caches the results of conditions, grouping keys and product factors per dictionary code of a dictionary-encoded
-//! batch. The cached results are computed by the same functions as for single rows.
+//! Caches functions of one column for each code of a dictionary-encoded batch: conditions, grouping keys, and the
+//! factors of summed products (`x` and `y` in a sum of `x * y`). The cached results are computed by the same functions
+//! as for single rows.
 
 use tributary_job::query::SqlBool;
 

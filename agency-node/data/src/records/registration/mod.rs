@@ -247,8 +247,8 @@ fn resolve_columns(
     let is_inferred =
         |name: &String| mapping.infers_formats() && !declared.contains_key(&column_key(name));
     let Findings { column_formats, types, typed, optional, ambiguous, outliers, .. } = findings;
-    // A format in `optional` is dropped if the column has a stored type, which suffices to read the cells. Otherwise it
-    // is kept.
+    // The format of a column in `optional` (few cells are evidence for that format) is dropped if the column has a
+    // stored type, which suffices to read the cells. Otherwise it is kept.
     let has_type =
         |name: &String| !mapping.has_column_types() || mapping.column_type(name).is_some();
     column_formats

@@ -1,5 +1,6 @@
 //! The result of a survey (a scan that infers a table's formats): the formats that it proposes, and the settings that
-//! it leaves to the operator.
+//! it leaves to the operator. Both are stored in the dataset's *mapping*, the TOML file that says how to read the
+//! table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,8 +41,8 @@ pub struct Findings {
     pub types: BTreeMap<String, ColumnType>,
     /// Columns whose entry in `types` comes from the file's schema.
     pub typed: BTreeSet<String>,
-    /// Whether rows have more keys than a survey tracks, and an untracked key has a cell whose value depends on the
-    /// column format.
+    /// Whether the table has more columns (such as keys of JSON objects) than a survey tracks, and an untracked column
+    /// has a cell whose value depends on the column format.
     pub has_untracked_columns: bool,
     /// Columns of integers too large for floating point to represent exactly.
     pub long_numbers: Vec<String>,

@@ -87,7 +87,7 @@ fn query_costs_its_quoted_share_and_refusal_suggests_more_noise() {
     }
 }
 
-/// Once Gaussian accounting is exhausted, a query's share is computed by Renyi accounting.
+/// If an account can no longer use Gaussian accounting, a query's share of the budget is computed by Renyi accounting.
 #[test]
 fn budget_share_falls_back_to_renyi_accounting() {
     let identity = identity();

@@ -1,7 +1,8 @@
 //! The brief: a plain-language summary of what a job would do at this node, for the data steward who approves it.
 //!
-//! The brief is derived from the manifest, its plan, the policy, the budget ledger and the pinned keys. Only the job's
-//! name and purpose (for a query, only the name) are text supplied by the aggregator.
+//! The brief is derived from the manifest, its plan, the policy, the budget ledger and the pinned keys. The node
+//! generates the descriptions itself. Free text comes from the aggregator: for example the job's name, its purpose
+//! (except for a query), the texts for the model card and the requester's details.
 
 mod description;
 mod study;

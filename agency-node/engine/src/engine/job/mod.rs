@@ -60,7 +60,8 @@ pub struct ActiveJob {
     pub(super) epsilon: Option<f64>,
     pub(super) checkpoints: CheckpointHistory,
     pub(super) obstacles: BlockingConditions,
-    /// The job's rank in the order in which nodes reserve privacy budget, from its latest offer.
+    /// The job's rank in the order in which nodes reserve privacy budget, from its latest offer. A lower rank goes
+    /// first.
     pub(super) rank: Option<u64>,
 }
 

@@ -34,7 +34,7 @@ pub(in crate::engine) struct RunningAttempt {
     /// The agency's next private state (SCAFFOLD control variate or personalised tensors), which applies if this
     /// attempt's vector is in the certified sum.
     client_state: Option<Vec<f32>>,
-    /// The vector's keyed digest in a round without noise, and empty otherwise.
+    /// The vector's keyed digest in a repeatable round without noise, and empty otherwise.
     vector_digest: String,
     /// Whether the attempt has been charged.
     pub(in crate::engine) charged: bool,

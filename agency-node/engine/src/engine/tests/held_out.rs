@@ -83,8 +83,8 @@ fn table_may_change_before_any_release_uses_the_holdout_split() {
 
 #[test]
 fn table_may_change_if_the_cost_does_not_rely_on_the_split() {
-    // The first job holds out no records. The second does, but training and held-out records are charged separately
-    // only from manifest version 12.
+    // The first job holds out no records. The second does, but the costs of training and held-out records compose in
+    // parallel only from manifest version 12.
     for (job, manifest_version) in [(JOB.to_owned(), 12), (job_with_evaluation(), 11)] {
         let mut federation =
             Federation::with_manifest_version(&job, vec![TABLE.to_owned(); 5], manifest_version)

@@ -52,8 +52,8 @@ fn a_forged_start_and_late_messages_do_not_end_a_pending_agreement() {
     federation.deliver_message(0, &ServerMessage::EpochHellos(late));
     let older = federation.epoch_start(1);
     assert!(federation.deliver_message(0, &older).is_empty(), "epoch numbers must increase");
-    // A node contributes to each epoch's joint coin flip only once: it ignores a repeated `EpochStart`, but answers a
-    // newer one.
+    // A node contributes to each epoch's joint coin flip, which determines the masking graph, only once: it ignores a
+    // repeated `EpochStart`, but answers a newer one.
     assert!(federation.deliver_message(0, &start).is_empty());
     federation.agree_keys(3);
     assert_eq!(current_epoch(&federation), Some(3));

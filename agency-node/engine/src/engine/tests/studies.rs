@@ -168,7 +168,8 @@ fn study_of_an_unknown_dataset_is_not_stored() {
     assert_eq!((stored_study_count(&fixture), fixture.audit_event_kinds().len()), (0, 0));
 }
 
-/// A data steward is asked only once there is a policy.
+/// A reply that was sent without a policy is provisional. The node therefore replies again when a policy is loaded,
+/// even if the answer is unchanged.
 #[test]
 fn pending_study_is_answered_again_once_a_policy_is_loaded() {
     let mut fixture = ConsentFixture::new();

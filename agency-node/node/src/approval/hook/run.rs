@@ -14,7 +14,7 @@ pub(super) struct PendingRequest {
     pub(super) name: String,
     /// The dataset that it asks for.
     pub(super) dataset: String,
-    /// `job`, `study` or `project`.
+    /// `job`, `study`, or `project` for an invitation to join a project, which the other fields treat as a study.
     pub(super) kind: &'static str,
     /// A study's title, which may contain any characters, or a job's name.
     pub(super) title: String,

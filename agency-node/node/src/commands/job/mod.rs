@@ -29,6 +29,7 @@ pub enum Job {
         #[command(flatten)]
         dir: DataDirArg,
         /// The job's name or hash prefix, as printed by `job show`. Required if several training jobs are in progress.
+        /// Without it, every job in progress is ended, including queries.
         job: Option<String>,
     },
     /// Show the aggregator's signed checkpoints that this node has stored, or check a job log against them. A rewritten

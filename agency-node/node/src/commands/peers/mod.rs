@@ -137,7 +137,7 @@ async fn pin(
     for (agency, fingerprint) in pairs {
         AgencyName::new(agency.as_str())?;
         if *agency == context.config.agency {
-            bail!("{agency} is this agency itself; its key is in its own directory");
+            bail!("{agency} is this agency itself; a node does not pin its own key");
         }
         match known.insert(agency.clone(), fingerprint.clone()) {
             Some(pinned) if pinned != *fingerprint => bail!(

@@ -112,7 +112,7 @@ pub(crate) async fn approve(
     submit_for_job(context, &job, Submission::with_key(approval, key)?).await
 }
 
-/// Returns the job with this hash prefix, unless no approval could let it run.
+/// Returns the job with this hash prefix. Fails if the job has ended, was denied or revoked, or violates the policy.
 async fn approvable_job(context: &CommandContext, prefix: &str) -> anyhow::Result<Job> {
     let request = context.request(prefix).await?;
     let requested_job = context.parse_job(&request)?;
@@ -300,7 +300,7 @@ pub(crate) async fn withdraw_approval(
 }
 
 /// Ends the running jobs of a study or project by revoking each job. The jobs therefore end even if the study or
-/// project is approved again before the daemon notices its refusal.
+/// project is approved again before the daemon notices that it was denied or revoked.
 async fn end_study_jobs(
     context: &CommandContext,
     offered: &OfferedStudy,

@@ -119,7 +119,7 @@ impl DatasetState {
         let name = &self.row.name;
         (self.is_offered() && !policy_datasets.contains(name)).then(|| {
             format!(
-                "dataset {name}: researchers see it in the catalogue, and every job on it is refused, because `datasets` in \
+                "dataset {name}: researchers see it in the catalogue, but every job on it is refused, because `datasets` in \
                  the policy does not list it. Add it there, or run `agency-node dataset retire`"
             )
         })

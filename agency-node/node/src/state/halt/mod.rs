@@ -1,8 +1,8 @@
-//! Decides whether this node must *halt*, that is, refuse to connect. It halts if another node, running on a copy of
-//! this node's state, has taken over this node's session with the aggregator, or if the aggregator has seen a budget
-//! ledger of this agency that is not a prefix of this node's ledger. Privacy spending may then be missing here, so the
-//! halt lasts until an operator resolves it, even across restarts. One resolution is to *absorb* the other ledger,
-//! which adds its spending to this one.
+//! Decides whether this node must *halt*, that is, refuse to connect. It halts if a copy of this node has taken over
+//! its session with the aggregator. It also halts if the aggregator has seen a budget ledger of this agency that is not
+//! a prefix of this node's ledger. Privacy spending may then be missing here, so the halt lasts until an operator
+//! resolves it, even across restarts. One resolution is to *absorb* the other ledger, which adds its spending to this
+//! one.
 //!
 //! The aggregator stores the ledger's head as a *mark*: its length and a salted hash that only this agency can check.
 //! An aggregator that reports a false mark can stop the node, but can do no other harm with it. This module uses the
@@ -32,7 +32,7 @@ pub struct Halt {
     pub why: Option<String>,
     /// The length of the ledger that the aggregator has seen.
     pub entries: Option<u64>,
-    /// That ledger's mark.
+    /// A salted hash that identifies that ledger's last entry.
     pub mark: Option<[u8; 32]>,
 }
 

@@ -1,5 +1,6 @@
-//! Tests of which budget ledgers, reported by the aggregator, make a node halt (refuse to connect), and of what an
-//! operator's resolution covers. A mark is a ledger's length with a salted hash of its head.
+//! The aggregator reports the budget ledger that it last saw from a node. These tests check which reported ledgers make
+//! the node halt (refuse to connect), and which ones it accepts after an operator has resolved the halt. A mark is a
+//! ledger's length with a salted hash of its head.
 
 use super::*;
 use crate::fixtures::enrolled_data_dir;

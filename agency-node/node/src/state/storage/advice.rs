@@ -13,7 +13,7 @@ pub(super) fn advice(error: &sqlx::Error) -> &'static str {
             "Move the file aside and keep it, restore a backup (`agency-node backup restore`), then start the node again"
         }
         // `SQLITE_BUSY` or `SQLITE_LOCKED`.
-        Some(5 | 6) => "End the program that uses the file, then start the node again",
+        Some(5 | 6) => "Stop the program that has locked the file, then start the node again",
         _ => "Free disk space or fix the permissions: a running node then resumes automatically",
     }
 }

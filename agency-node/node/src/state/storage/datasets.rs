@@ -36,7 +36,7 @@ impl Storage {
     /// dataset's budget account.
     ///
     /// # Errors
-    /// Fails on database errors, also if the name is taken.
+    /// Fails if the name is taken, or on any other database error.
     pub async fn add_dataset(
         &self,
         row: &DatasetRow,

@@ -80,7 +80,7 @@ impl Storage {
     /// ledger has fewer entries.
     ///
     /// # Errors
-    /// Fails on database errors, or if the line is not an entry.
+    /// Fails on database errors, or if the stored JSON line is not a valid ledger entry.
     pub async fn ledger_head_at(&self, length: u64) -> Result<Option<Head>, StorageError> {
         let Some(sequence) =
             length.checked_sub(1).and_then(|sequence| i64::try_from(sequence).ok())

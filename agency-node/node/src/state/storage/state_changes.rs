@@ -1,7 +1,8 @@
 //! Applies the engine's state changes to the database, within the caller's transaction.
 //!
 //! In the `job` table, `own` is the client state (what the agency keeps privately between rounds), `start` the initial
-//! state and `epoch` the key-epoch secret.
+//! state, `epoch` the key-epoch secret, and `held_out` the fingerprint of the table from which the job holds records
+//! out.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_daemon::database::pieces;
@@ -25,8 +26,7 @@ pub(super) async fn apply(
             // Inserting a known job fails on purpose, so that an ended job cannot be accepted again.
             sqlx::query("INSERT INTO job (hash, manifest) VALUES (?, ?)").bind(job).bind(manifest)
         }
-        // An older job preempted this one. The preempted job's row is deleted, so that the preempted job can be
-        // accepted again.
+        // An older job preempted this one. Delete this job's row, so that it can be accepted again.
         StateChange::Preempted { entry, job } => {
             insert_entry(connection, entry).await?;
             pieces::delete(connection, (job, START)).await?;

@@ -161,7 +161,8 @@ impl Network for TextClassifier {
     /// weights and bias come last.
     fn matrices(&self) -> Vec<[usize; 2]> {
         let (width, rank) = (self.base.width, self.lora.rank as usize);
-        // Layer 4 is the first feed-forward layer, whose output width is the hidden size.
+        // Layer 4 is the first feed-forward layer, whose output width `hidden` is the feed-forward size (BERT's
+        // `intermediate_size`).
         let hidden =
             self.base.blocks.first().map_or(0, |block| block.linear_layers[4].forward.width());
         let adapter_shapes = self.lora.targets.iter().flat_map(|target| {

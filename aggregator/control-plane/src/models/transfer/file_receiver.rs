@@ -286,7 +286,7 @@ mod tests {
         // sent twice.
         let failed_downloads = [
             vec![chunk(MANIFEST, "{1}", Some(9)), chunk("sums/0000.bin", "x", None)],
-            vec![chunk(MANIFEST, "{1}", None), Err(anyhow::anyhow!("the line is gone"))],
+            vec![chunk(MANIFEST, "{1}", None), Err(anyhow::anyhow!("the connection was lost"))],
             vec![chunk("rounds.jsonl", "", None)],
             vec![chunk(MANIFEST, "{", None), chunk("a", "", None), chunk(MANIFEST, "}", None)],
         ];

@@ -364,7 +364,7 @@ fn exclusion_reason(card: &DatasetCard, request: &DraftRequest) -> Option<String
         && request.person.is_none()
         && request.epsilon.unwrap_or_default().0.is_some())
     .then(|| {
-        "its budget protects each person: --person names the column that identifies the person"
+        "its budget protects each person: --person must name the column that identifies the person"
             .to_owned()
     })
 }

@@ -151,7 +151,7 @@ fn quality(metrics: &JobMetrics, awaits_curve: bool) -> Markup {
                 Some(measured.misses?.absolute)
             })
         } else {
-            // For a regression model, the field `log_loss` contains the squared error.
+            // For a network that predicts features (`model.target`), the field `log_loss` contains the squared error.
             (SQUARED_ERROR, |measured| Some(measured.log_loss))
         };
     let to_point = |point: &EvaluationPoint| {

@@ -48,7 +48,7 @@ pub fn before_submission(
         html! { p { "No agency has approved your study " (link(study)) " yet. Until then data stewards may have to review this query separately." } }
     } else if !requiring_study.is_empty() && visitor.may_open("/studies/new") {
         html! {
-            p { "The terms of " (requiring_study.join(", ")) " require a study, and you have none for this dataset." }
+            p { "The terms of use at " (requiring_study.join(", ")) " require a study, and you have none for this dataset." }
             form action="/studies/new" {
                 input type="hidden" name="dataset" value=(spec.dataset);
                 button type="submit" { "Request access" }

@@ -105,7 +105,7 @@ async fn show(
     let editor =
         html! { (mark_invalid(problem_of(field_error, "job"), &text.text_area(18))) (scope) };
     let main = html! {
-        p { "You see the privacy cost before anything is submitted. Without a file, " a href=(FORM) { "use the form" } "." }
+        p { "You see the privacy cost before anything is submitted. If you have no job file, " a href=(FORM) { "use the form" } "." }
         (upload::form(&action, token, &file_field(problem_of(field_error, "file")), "Upload"))
         @if !job.toml.is_empty() { (upload::form(&action, token, &editor, "Preview cost")) }
         (outcome)

@@ -319,7 +319,7 @@ async fn charter_is_offered_to_supporting_nodes_before_project_jobs() {
 }
 
 #[tokio::test]
-async fn an_older_study_is_not_offered_while_a_project_hides_the_dataset_from_its_requester() {
+async fn study_is_not_offered_while_a_project_created_later_hides_the_dataset_from_its_requester() {
     use tributary_wire::control::ProjectChange;
 
     use crate::fixtures::projects::{ADA, EVE, apply_change, project_toml};

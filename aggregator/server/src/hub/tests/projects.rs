@@ -76,7 +76,7 @@ async fn project_studies_and_jobs_are_offered_only_to_member_agencies() {
     fixture.answer_study(LAST_AGENCY, first, StudyAnswer::Approved).await;
     assert!(
         store.answers(&first).await.unwrap().is_empty(),
-        "the study was not offered to the agency"
+        "an answer to a study that was never offered must be ignored"
     );
 
     fixture.answer_study(LAST_AGENCY, charter, StudyAnswer::Approved).await;

@@ -192,9 +192,9 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
     points
 }
 
-/// Returns the median survival time. On a step curve it is the first time at which survival is at most one half.
-/// Otherwise it is interpolated, and its confidence interval is widened to whole time intervals, because event times
-/// within an interval are unknown.
+/// Returns the median survival time. If `is_step` (there is no noise, and the intervals are fine enough to treat times
+/// as exact), it is the first time at which survival is at most one half. Otherwise it is interpolated, and its
+/// confidence interval is widened to whole time intervals, because event times within an interval are unknown.
 pub(super) fn estimate_median(points: &[Point], is_step: bool) -> Median {
     // Finds the time interval in which `line` (the estimate or one limit of its band) falls to one half. Returns the
     // interval's start, the interpolated time and the interval's end.

@@ -30,9 +30,10 @@
 //! of another ledger.
 //!
 //! **Accounts with different limits** have different rates of jumps and infinite losses, so their amounts are in
-//! different currencies. One currency bounds another without conversion if it includes at least as many infinite
-//! losses, and jumps that are at least as large and add at least as much to the curve of releasing nothing. The first
-//! currency's F then dominates the second's for each small increment of s, and so for the total.
+//! different currencies. One currency bounds another without conversion if three quantities are at least as large in
+//! the first: the rate of infinite losses, the mean size of a positive jump, and the hockey-stick divergence of the
+//! jumps alone per unit of s, which is `leak / (2 decay + 1)` at `e = 0`. The first currency's F then dominates the
+//! second's for each small increment of s, and so for the total.
 //!
 //! **The noise for a target epsilon is derived from prices** (`budget/target.rs`), and all parties of a job must agree
 //! on it. Changing the price of a release therefore requires a new manifest version.
@@ -103,7 +104,7 @@ pub struct GaussianLimit {
 pub struct SampledNoise {
     /// Probability that a unit is in the sample, in (0, 1].
     pub sampling_rate: f64,
-    /// Standard deviation of the noise over the sensitivity.
+    /// Standard deviation of the noise divided by the sensitivity.
     pub noise_multiplier: f64,
 }
 

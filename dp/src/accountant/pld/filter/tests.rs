@@ -126,7 +126,7 @@ fn limit_converts_back_to_its_epsilon_and_can_only_be_tightened() {
 /// Amounts spent in two accounts remain upper bounds when they are read as amounts of the single `GaussianLimit` that
 /// `covering` returns.
 #[test]
-fn covering_terms_dominate_both_privacy_profiles() {
+fn covering_limit_dominates_both_privacy_profiles() {
     let new = |epsilon, delta| GaussianLimit::new(epsilon, delta).unwrap();
     for (one, two) in [
         (new(4.0, 1e-6), new(4.0, 1e-6)),

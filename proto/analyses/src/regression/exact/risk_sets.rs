@@ -142,7 +142,7 @@ pub(super) fn evaluate(
     (Evaluation { score, information: information.scaled(events / expected_events), loss }, sets)
 }
 
-/// The cumulative exposure of a record whose follow-up ends in a given bin.
+/// The cumulative baseline hazard to which a record was exposed if its follow-up ends in a given bin.
 #[derive(Debug, Clone)]
 struct Exposure {
     hazard: f64,
@@ -150,7 +150,9 @@ struct Exposure {
     mean_terms: Vec<f64>,
 }
 
-/// A round of Newton's method, or the round that sums the squares of the score residuals (Lin and Wei 1989).
+/// A round of Newton's method, or the round that sums the squares of the score residuals (Lin and Wei 1989). In a
+/// Newton round, a record is left out and reported as an overflow if its risk, or the trace of its contribution to the
+/// information matrix, exceeds `max_trace`.
 pub(super) struct RiskRound {
     design: Design,
     point: Point,

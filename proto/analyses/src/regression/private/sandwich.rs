@@ -87,7 +87,7 @@ pub(super) fn estimate(
         let relative_noise =
             inflation * information_noise * dot(row, row) / dot(row, unwhiten.row(index));
         let drift = (later_values[index] - term.value).abs() / error;
-        // The error of a Newton step is about half the step's square, which must stay below half a standard error.
+        // The error of a Newton step is about half the step's square. This error must stay below half a standard error.
         let final_step = scale * dot(unwhiten.row(index), &step).abs();
         // For the term to count as converged, the step must also be short enough to be explained by noise, or at most a
         // tenth of a standard error.

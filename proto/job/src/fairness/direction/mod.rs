@@ -148,8 +148,9 @@ impl Direction {
             rest = later_rows;
         }
         let trace = trace.max(1.0);
-        // Rescale the gradient, because the Hessian sums over all records while the model was trained only on those
-        // that are not held out.
+        // Turn the gradient's sum into a mean. The group size counts only held-out records, so it is divided by
+        // `holdout`. Also divide the gradient by `1 - holdout`, because the Hessian sums over all records while the
+        // model was trained only on those that are not held out.
         let gradient_scale = self.holdout
             / ((1.0 - self.holdout) * self.gap.smaller_group_size())
             / SECONDARY_WEIGHT;

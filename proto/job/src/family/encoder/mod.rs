@@ -26,10 +26,10 @@ pub use origin::Origin;
 pub const ENCODER_EPSILON: f64 = 1e-12;
 
 /// A text encoder (BERT, Devlin et al. 2019). With `base` and `lora`, adapters and a linear head are trained on a
-/// frozen base model to classify texts. Only adapters and head are exchanged, and every node must have the base model.
-/// Without `base` and `lora`, the whole encoder is initialised from the job's seed and trained, with tensors named as
-/// in Hugging Face's BERT. It then predicts a label or, if there is none, masked tokens (`masking`). The classification
-/// head uses mean pooling over tokens.
+/// frozen base model to classify texts. Only the adapters and the head are transmitted, and every node must have the
+/// base model. Without `base` and `lora`, the whole encoder is initialised from the job's seed and trained, with
+/// tensors named as in Hugging Face's BERT. It then predicts a label or, if there is none, masked tokens (`masking`).
+/// The classification head uses mean pooling over tokens.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Encoder {

@@ -59,7 +59,7 @@ impl Graph {
         let Some(number) = index_input else { return Ok(()) };
         let problem = format!(
             "input {number} holds embedding indices, which cannot be a regression target: with `target = \"inputs\"` \
-             the input must read a feature of the kind \"category\""
+             use a one-hot numeric input instead, which reads a feature of the kind \"category\""
         );
         Err(SpecError::new("model.inputs", problem))
     }

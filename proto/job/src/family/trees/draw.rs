@@ -83,8 +83,9 @@ impl SplitRng {
 }
 
 /// Returns each column's sampling probability. `statistics` holds two numbers per column: how many of its splits were
-/// evaluated, and its excess signal, which is the sum over those evaluations of `signal^2 / noise variance - 1`. Pure
-/// noise has an expected excess of 0.
+/// evaluated, and its excess signal, which is the sum over those evaluations of `signal^2 / noise variance - 1`. The
+/// signal measures how much the split's two branches differ in the noisy gradient sums of a training round. Pure noise
+/// has an expected excess of 0.
 pub(super) fn column_probabilities(statistics: &[f32]) -> Vec<f64> {
     let (columns, evaluations) = (
         statistics.chunks_exact(FEATURE_STATS_LEN),
@@ -152,7 +153,7 @@ mod tests {
             [0.5, 0.5],
             "probabilities must stay uniform until there are enough evaluations"
         );
-        // Each of three columns has 40 evaluations, followed by its total signal. Only the first is informative.
+        // Each of three columns has 40 evaluations, followed by its excess signal. Only the first is informative.
         let probabilities = column_probabilities(&[40.0, 400.0, 40.0, 0.0, 40.0, -30.0]);
         assert!((probabilities.iter().sum::<f64>() - 1.0).abs() < 1e-12);
         assert!(

@@ -1,8 +1,8 @@
 //! The update step of tree method `greedy`, by Newton's method (Chen and Guestrin 2016, "XGBoost", equations 5 and 7).
 //!
 //! Trees are oblivious: one split serves a whole level. They grow in a pipeline, where the tree at stage `k` has `k`
-//! levels. Each round chooses the next split of every incomplete tree and fits the leaves of the complete one. A query
-//! names a column whose gradient histogram a stage needs.
+//! levels. Each round chooses the next split of every incomplete tree and fits the leaves of the complete one. In this
+//! module, a query names a column whose gradient histogram a stage needs.
 //!
 //! Only `+ - * /` on f64 are used, in a fixed order, so all parties compute bit-identical results.
 

@@ -39,9 +39,10 @@ pub struct ModelSelection {
     pub stopped: bool,
 }
 
-/// Minimum number of held-out persons at which an evaluation counts each person once. Counting all of a person's
-/// records up to the clip norm biases accuracy by up to 2 percentage points. Counting each person once avoids this bias
-/// but lowers the signal-to-noise ratio. With fewer persons than this, the added error from noise exceeds the bias.
+/// Minimum number of held-out persons at which an evaluation counts each person once. The person then contributes the
+/// mean of their records. The alternative, clipping the sum of their records, biases the measured accuracy by up to 2
+/// percentage points. Counting each person once avoids this bias but lowers the signal-to-noise ratio. With fewer
+/// persons than this, the added error from noise exceeds the bias.
 const MIN_PERSONS_TO_COUNT_ONCE: f64 = 5000.0;
 
 pub(super) struct Evaluation;

@@ -46,7 +46,8 @@ impl OpenTreeSettings {
         }
     }
 
-    /// Removes the unset and the derived settings from a job file.
+    /// Removes the open settings, and those derived from other settings, from `file`, which is `job` serialised as
+    /// TOML.
     pub(super) fn leave_out(self, job: &JobSpec, file: &mut toml::Table) {
         let Some(trees) = job.model.family().forest() else { return };
         // If the method is open, `trees_per_round` may still change, so a capacity (`model.trees`) equal to

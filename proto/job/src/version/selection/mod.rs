@@ -18,8 +18,8 @@ impl Version {
     #[must_use]
     pub fn known_for(spec: &JobSpec, declared: &[u64], is_continuation: bool, known: u32) -> Self {
         let is_known = |version: &Self| version.number() <= known;
-        // A job that an older client submitted has the attempt settings of version 12. Do not give it version 13,
-        // which that client cannot read.
+        // A job from an older client has both `reserve_spare_attempts` and `always_allow_dropouts` set, which is how
+        // version 12 behaves. Do not give it version 13, which that client cannot read.
         let allows_thirteen =
             spec.secure_aggregation.adapts_attempts() && is_known(&Self::THIRTEEN);
         // From version 13, truncation keeps part of the prompt before a long answer, and the model card names the base

@@ -152,7 +152,7 @@ impl TableFile {
                     format!("{single_column_hint}{FIXED_WIDTH_ADVICE}")
                 }
                 Some(delimiter) => format!(
-                    "{single_column_hint}, without {:?} between cells",
+                    "{single_column_hint}, because the delimiter {:?} does not split it",
                     char::from(delimiter)
                 ),
                 None => format!(

@@ -235,7 +235,7 @@ fn read_errors_recommend_scenario_settings() {
     // The error does not suggest a setting that is already given.
     let problem =
         read("csv", spreadsheet_export(" ", ".", "").as_bytes(), "delimiter = \";\"").unwrap_err();
-    assert!(problem.ends_with("tage\", without ';' between cells"), "{problem}");
+    assert!(problem.ends_with("tage\", because the delimiter ';' does not split it"), "{problem}");
 }
 
 #[test]

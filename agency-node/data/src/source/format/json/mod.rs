@@ -189,7 +189,8 @@ impl<R: Read> Table for JsonLines<R> {
         };
         let text = self.text.trim_ascii();
         self.by_columns = Some(self.by_columns.is_none() && texts::is_column_oriented(text));
-        // The retry for `NaN` and `Infinity` reports some texts twice, but a survey counts each key once per row.
+        // The retry for `NaN` and `Infinity` reports some texts twice, but the survey (the scan that infers the table's
+        // format) counts each key once per row.
         let is_parsed = is_within_limit
             && (texts::visit(text, on_text)
                 || replace_non_finite(text).is_some_and(|text| texts::visit(&text, on_text)));

@@ -29,7 +29,8 @@ type Batches = SyncSender<Result<Vec<Row>, Failure>>;
 
 /// A request for rows.
 pub(super) enum RowRequest {
-    /// All rows of the agency's query, with the columns at these indices. No further request may follow.
+    /// All rows of the SQL query that defines the dataset, with the columns at these indices. No further request may
+    /// follow.
     Columns(Vec<usize>),
     /// A statement's rows through a cursor, with the timeout applied to each fetch. No further request may follow.
     Cursor(String),

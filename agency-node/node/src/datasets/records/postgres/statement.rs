@@ -1,9 +1,9 @@
 //! Generates the SQL for a researcher's query, wrapped around the agency's own query.
 //!
-//! The researcher's query contributes numbers to the SQL, but never text. Columns are named by position: `c0`, `c1`. No
-//! cell may make a statement fail. PostgreSQL raises errors where IEEE 754 overflows or underflows, so numbers are
-//! clamped before any arithmetic. The arithmetic is the same as when the node sums the rows itself, in the same order
-//! and in `float8`, so the results are bit-identical.
+//! The researcher's query contributes numbers to the SQL, but never text: the strings in an `IN` list are values read
+//! from the database. Columns are named by position: `c0`, `c1`. No cell may make a statement fail. PostgreSQL raises
+//! errors where IEEE 754 overflows or underflows, so numbers are clamped before any arithmetic. The arithmetic is the
+//! same as when the node sums the rows itself, in the same order and in `float8`, so the results are bit-identical.
 
 use tributary_data::query::pushdown::{
     Classes, FIXED_POINT_SCALE, Factor, Periods, ResultShape, Selection,

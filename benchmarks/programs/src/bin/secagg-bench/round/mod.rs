@@ -52,8 +52,8 @@ pub struct AggregatorProcessArgs {
 /// Runs the subcommand.
 ///
 /// # Errors
-/// If the run is interrupted or a process fails; the error includes the end of its standard error. All child processes
-/// are stopped.
+/// If the run is interrupted or a process fails; the error quotes the end of the failed process's stderr. All child
+/// processes are stopped.
 pub fn run(args: Plan) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {

@@ -8,7 +8,7 @@ use tributary_secagg::{CHUNK_LANES, PackedSum, Scratch, Spool};
 
 use super::vectors::Arithmetic;
 
-/// Values smaller than this many bytes stay in memory, as in `aggregator serve`.
+/// Buffers smaller than this many bytes stay in memory, as in `aggregator serve`.
 const SPILL_THRESHOLD: usize = 1 << 20;
 
 /// Creates the storage that spills large buffers to temporary files in the run's folder.
