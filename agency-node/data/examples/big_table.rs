@@ -67,7 +67,7 @@ fn measure(path: &Path, millions: u64) -> Result<(), Box<dyn Error>> {
     );
     println!("  features of {} sampled records: {:.2} ms", sample.len(), sample_seconds * 1e3);
     println!(
-        "  statistics of {} cells: {sum_seconds:.2} s",
+        "  statistics of all records ({} values in the first column): {sum_seconds:.2} s",
         sums.first().copied().unwrap_or_default()
     );
     println!(

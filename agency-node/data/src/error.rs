@@ -192,7 +192,7 @@ pub enum DataError {
         /// The problem and its remedy.
         problem: String,
     },
-    /// The table has more rows than the privacy analysis's bound on floating-point rounding error covers.
+    /// The table has too many rows: the privacy analysis bounds floating-point rounding error only up to `limit` rows.
     #[error(
         "the table has more than {limit} rows; split it into several datasets. To use it only for queries, declare a \
          record count above {limit} with --declared-records"

@@ -164,7 +164,7 @@ impl WindowGrouping {
         }
     }
 
-    /// Builds the groups after the last window.
+    /// Builds the groups after the last window. Each text counts as one person in the result.
     pub(crate) fn finish(mut self) -> Persons {
         self.starts.push(self.rows.len() as u32);
         Persons { rows: self.rows, starts: self.starts }

@@ -124,8 +124,9 @@ async fn end_lost_credentials(
     Ok(())
 }
 
-/// Returns the open jobs and studies, grouped by submitter. Work that belongs to the local operator, a project or a
-/// revoked user is omitted.
+/// Returns the open jobs and studies, grouped by submitter. Work is omitted if its submitter is the local operator, a
+/// revoked user, or a project itself (`project/NAME`, which submits the study that agencies approve to join the
+/// project).
 async fn open_work(store: &Store) -> Result<BTreeMap<Member, Vec<OpenWork>>, StoreError> {
     let parse_user = |submitter: &str| {
         submitter.parse::<Member>().ok().filter(|member| member.agency().is_none())

@@ -127,8 +127,8 @@ pub enum Event {
         /// The node's report code, with its text.
         text: String,
     },
-    /// The driver ends the job, and the string explains why. The coordinator records the end as [`EndReason::Other`];
-    /// the driver keeps its own reason.
+    /// The driver ends the job, and the string explains why. The coordinator records the end as [`EndReason::Other`]; a
+    /// driver that has a more specific reason code must store that code itself.
     Cancelled(String),
     /// A timer tick, on which deadlines are checked.
     Tick,

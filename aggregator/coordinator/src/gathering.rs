@@ -229,8 +229,8 @@ mod tests {
         spec
     }
 
-    /// With older software the job still runs, but its evaluation metrics may be wrong; reports flag the results that
-    /// may be affected.
+    /// This job has no statistics round, so it runs even if an agency's software lacks lane headroom, but its
+    /// evaluation metrics may be wrong; reports flag the results that may be affected.
     #[test]
     fn headroom_version_is_chosen_only_for_large_record_counts() {
         let text = JOB.replace("kind = \"numeric\"", "kind = \"numeric\"\nscaling = \"unit\"");

@@ -55,7 +55,7 @@ fn a_job_waits_for_approval_and_begins_without_a_new_session() {
 }
 
 #[test]
-fn unanswered_agency_is_not_reported_as_missing() {
+fn agency_that_has_not_replied_is_not_reported_as_missing() {
     let mut f = Federation::new();
     for i in [0, 1, 2] {
         f.connect(i);

@@ -77,7 +77,7 @@ fn query_is_retried_after_a_broken_upload() {
 }
 
 /// Each of 25 upload messages arrives just within the training timeout. Together they take longer than the hard
-/// deadline would allow if there were only one batch of uploads.
+/// deadline would allow if all nodes uploaded concurrently, in one batch.
 #[test]
 fn hard_deadline_grows_with_the_number_of_upload_batches() {
     let mut f = Federation::with_hidden(WIDE);
@@ -150,7 +150,7 @@ fn each_stalled_upload_admits_one_more_upload() {
     assert!(f.nodes[3].held.len() > 1, "node d must get a turn once b and c have finished");
     while f.send_held_message(3) || f.send_held_message(2) {}
     clear_holds(&mut f);
-    // Node e uploaded after node c, so only node a is late.
+    // Node e's messages were never held, so only node a is late.
     f.advance_clock(TIMEOUTS.train);
     assert_eq!(names(&f.entries(KIND_ROUND)[1]["late"]), ["a"]);
     assert_done(&mut f);

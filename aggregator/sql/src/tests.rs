@@ -323,7 +323,7 @@ fn unsupported_sql_is_refused_with_a_remedy() {
         ),
         (
             "SELECT COUNT(*) FROM f WHERE date_trunc('week', day) = '2013-02-09'",
-            "within '2013-02-04'",
+            "truncated to '2013-02-04'",
         ),
         ("SELECT COUNT(*) FROM f WHERE HOUR(day) = 3", "day has dates only"),
         (
@@ -384,7 +384,7 @@ fn unsupported_sql_is_refused_with_a_remedy() {
         ),
         ("SELECT COUNT(*) FROM f ORDER BY 2", "give a position from 1 to 1"),
         ("SELECT COUNT(*) FROM f LIMIT 1.5", "whole number"),
-        ("SELECT COUNT(*) AS n, SUM(distance) AS n_low FROM f", "two columns are called"),
+        ("SELECT COUNT(*) AS n, SUM(distance) AS n_low FROM f", "causes a duplicate name"),
         ("SELECT MEDIAN(dep_delay, 1) FROM f", "MEDIAN takes 1 argument"),
         ("SELECT PERCENTILE_CONT(90) WITHIN GROUP (ORDER BY distance) FROM f", "between 0 and 1"),
         ("SELECT CORR(distance, distance) FROM f", "two different columns"),

@@ -1,5 +1,5 @@
 //! Tests that Tributary's and opendp's samples have the same distribution. opendp cannot be seeded, so the bounds are
-//! wide: correct samplers exceed them once in 10^9 runs.
+//! wide: correct samplers exceed them less than once in 10^4 runs.
 
 use tributary_dp::{DiscreteGaussian, SecretRng};
 use tributary_dp_oracle::{measurement, samples};

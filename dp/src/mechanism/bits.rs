@@ -1,9 +1,10 @@
-//! Computes the bit width of a lane (one element of the securely aggregated vector) that the sum of one release needs.
+//! Computes the bit width of a lane (one element of the securely aggregated vector) that is needed to hold the noisy
+//! sum over all nodes.
 
 /// Narrower lanes would give no worthwhile saving.
 const MIN_LANE_BITS: u32 = 8;
 
-/// Lanes are held in at most 32 bits; a clamp is derived so that the sum fits.
+/// Lanes are held in at most 32 bits; the bound on each node's coordinates (`clamp`) is chosen so that the sum fits.
 const MAX_LANE_BITS: u32 = 32;
 
 /// Returns the smallest b in 8..=32 with `n L + tail < 2^(b-1)`, where n is `cohort`, L is `clamp` (the bound on a

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn oracle_values_are_bounded_within_a_factor_of_two() {
+    fn bound_exceeds_the_reference_tau_by_at_most_a_factor_of_two() {
         for (sigma, shares, tau) in [(1.0, 1000, 5.731_282e-4), (0.5, 1000, 75.251_62)] {
             let bound = discrete_sum_tau(sigma, shares);
             assert!(bound >= tau && bound <= 2.0 * tau, "{bound} against {tau}");

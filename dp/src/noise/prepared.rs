@@ -1,7 +1,8 @@
 //! Noise drawn before it is needed: one vector, for one attempt of one round.
 //!
-//! Drawing takes a time that depends a little on what is drawn, so it is done while no peer waits. The vector records
-//! neither its attempt nor its distribution, so the caller must keep track of the release for which it was drawn.
+//! Drawing takes a time that depends a little on what is drawn, so it is done in advance, when no other party is
+//! waiting for a reply and could measure that time. The vector records neither its attempt nor its distribution, so the
+//! caller must keep track of the release for which it was drawn.
 
 use std::fmt;
 

@@ -10,8 +10,7 @@ use crate::rng::SecretRng;
 fn chi_square_z_score(sampler: &DiscreteGaussian, sigma: f64, n: usize, seed: u8) -> f64 {
     let mut rng = SecretRng::danger_deterministic([seed; 32]);
     let width = ((sigma / 8.0).floor() as i64).max(1);
-    // The bin edges are odd multiples of half the bin width, so that zero is in the middle of a bin and the edges
-    // avoid the sampler's stride.
+    // The bin edges are odd multiples of half the bin width, so that zero is in the middle of a bin.
     let half = ((3.2 * sigma) as i64 / width).max(3);
     let bins = (2 * half + 1) as usize;
     let bin = |x: i64| {
@@ -143,7 +142,7 @@ fn two_level_sum_is_gaussian_only_under_the_smoothing_condition() {
 }
 
 #[test]
-fn a_vector_has_the_samples_of_single_draws() {
+fn add_noise_matches_repeated_single_samples() {
     for sigma in [5.0, 1000.0, 4e4] {
         let sampler = DiscreteGaussian::new(sigma).unwrap();
         // `add_noise` and repeated calls of `sample` agree only until a random word ties with a table threshold,

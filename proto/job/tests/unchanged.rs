@@ -287,8 +287,8 @@ fn query_hashes_and_plans_are_unchanged() {
     insta::assert_snapshot!("questions", out);
 }
 
-/// Covers the sensitivity of queries with mutually exclusive filters, and of person counts with fewer cells than rows
-/// per person.
+/// Covers the sensitivity of queries with mutually exclusive filters, and of a count of persons whose number of groups
+/// (here 1) is below the limit on rows per person (here 16).
 #[test]
 fn query_noise_is_unchanged() {
     let port_filter = |port: &str| json!({ "in": { "column": "port", "values": [port] } });

@@ -8,8 +8,8 @@ use serde::Serialize;
 /// The canonical JSON text of a value.
 ///
 /// # Errors
-/// If the value cannot be expressed in JSON (a map with non-string keys, a non-finite float that
-/// serde turns into an error).
+/// If the value cannot be expressed in JSON, such as a map whose keys are tuples. A non-finite float is not an error:
+/// it becomes `null`.
 pub fn canonical_json<T: Serialize>(value: &T) -> Result<String, serde_json::Error> {
     let mut value = serde_json::to_value(value)?;
     // Keys are already sorted, unless a dependency enables serde_json's `preserve_order` feature.

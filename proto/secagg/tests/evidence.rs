@@ -123,7 +123,7 @@ fn conflicting_relays_prove_equivocation() {
 }
 
 #[test]
-fn an_altered_relay_names_the_aggregator() {
+fn an_altered_relay_convicts_the_aggregator() {
     let (cluster, tap) = run_honest_round();
     let commit = tap.frame_from_node(3, Kind::RoundCommit);
     let ServerMessage::ShareRelay(honest) = tap.sent_to(0, Kind::ShareRelay) else { panic!() };

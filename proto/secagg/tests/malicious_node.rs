@@ -209,7 +209,7 @@ fn message_of_the_wrong_phase_evicts_its_sender() {
     });
     assert_cheater_evicted(
         early,
-        "sent a message of type MaskedDone while the round was waiting for vectors",
+        "sent a message of type MaskedDone while the round was waiting for vectors to be ready",
         false,
     );
     let shares = cheat(Kind::SurvivorAck, |identity, message| {

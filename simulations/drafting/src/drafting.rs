@@ -21,7 +21,7 @@ use crate::decide::times;
 use crate::detect::leaks::Outcomes;
 use crate::profile::columns::Columns;
 
-/// With `--keep-all`, the job for a table with fewer rows than this and no person column lists every category value,
+/// With `--keep-all`, the job lists every category value if the table has fewer rows than this and no person column,
 /// because hardly any value would reach the minimum frequency.
 const TINY_TABLE_ROWS: u64 = 100;
 

@@ -179,7 +179,7 @@ fn make_with(
     Ok(Box::new(trainer.map_err(|error| error.to_string())?))
 }
 
-/// Creates a trainer that uses all cores. The results of the plain Rust trainer do not depend on the thread count.
+/// Creates a trainer that uses all cores. The results of the built-in trainer do not depend on the thread count.
 ///
 /// # Errors
 /// As [`make`].

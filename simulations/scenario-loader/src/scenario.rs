@@ -568,7 +568,7 @@ mod tests {
             ("seed =", "tables.decimal = \",\"\nseed =", "this scenario generates its tables"),
             ("seed =", "tables.encodin = \"x\"\nseed =", "did you mean `encoding`?"),
             ("[synthetic]", "[[vary]]\nmode = \"none\"\n[synthetic]", "vary: is a sweep setting"),
-            ("seed = ", "seeds = ", "toy.toml` runs"),
+            ("seed = ", "seeds = ", "run this file with `simulate sweep"),
             ("agencies = 5", "agencies = 4", "synthetic.agencies"),
             ("seed =", "agencies = 9\nseed =", "the job lists only 5"),
             ("seed =", "agencies = 2\nseed =", "between 3 and 2000"),

@@ -1,5 +1,7 @@
 //! Tests that the privacy audit passes the real pipeline and catches every *mutant* (a deliberately broken pipeline).
-//! The *planted* checks add a known row or person to a table and measure its effect on the released sums.
+//! The *planted* checks add a known row or person to a table and measure its effect on the released sums. The check
+//! `sensitivity.alone` adds a record to an empty table, and `sensitivity.against` adds it to records whose gradients
+//! oppose its own.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -198,7 +198,7 @@ fn evidence_confirms_a_release_and_exposes_a_false_lineage() {
     let fingerprint = released.aggregator.verifying_key().fingerprint();
     let (findings, text) = verdict(&dir, Some(&fingerprint), Some(released.results.path()));
     assert!(findings.is_empty(), "{findings:?}");
-    // The job does not let its agencies be named.
+    // The job forbids naming its agencies, so the output only counts them.
     for part in ["recomputed", "5 agencies", "41 of 41 rounds", "general research use"] {
         assert!(text.contains(part), "{part}: {text}");
     }

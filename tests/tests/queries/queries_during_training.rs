@@ -82,7 +82,7 @@ fn query_awaiting_approval_does_not_block_others() {
     assert_eq!(
         aggregator.status(&first)["state"],
         "training",
-        "the first query must still be waiting for approval"
+        "the first query must still await approval, which the state `training` includes"
     );
     approve("query-first");
     aggregator.wait_until_done(&first);

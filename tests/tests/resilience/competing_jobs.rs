@@ -51,8 +51,7 @@ fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
 
     aggregator.wait_until_done(&older);
     assert!(aggregator.wait_until_failed(&younger).contains("budget-spent"));
-    // East reserved budget for the job that was submitted second, freed that reservation, and then reserved budget for
-    // the first job.
+    // East reserved budget for the younger job, freed that reservation, and then reserved budget for the older job.
     let kinds: Vec<String> =
         nodes[1].ledger_entries().into_iter().map(|entry| entry.kind).collect();
     assert_eq!(kinds[1..4], ["budget-granted", "budget-released", "budget-granted"]);

@@ -79,7 +79,7 @@ fn aggregator_recovers_from_a_crash_at_any_time() {
 }
 
 #[test]
-fn a_round_that_a_crash_interrupts_stays_empty_and_is_paid_for_once() {
+fn round_interrupted_by_a_crash_leaves_the_model_unchanged_and_is_charged_once() {
     let mut federation = Federation::start(&AGENCIES[..3]);
     let job = federation.aggregator.submit(&federation.job(MANY_ROUNDS));
     federation.aggregator.wait_for_round(&job, 3);

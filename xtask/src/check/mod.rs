@@ -212,8 +212,8 @@ fn steps_after_tests(repo: &Repo, args: &TestArgs) -> Vec<Step> {
     steps
 }
 
-/// Reuses clippy's artefacts. Cargo keys them by the linter's path, and would otherwise check the crates again for the
-/// documentation.
+/// Makes `cargo doc` reuse clippy's artefacts. Cargo keys them by the linter's path, so without that path it would
+/// check the crates again.
 fn reuse_clippy_artefacts(command: &mut Command) {
     let linter = Path::new(command.get_program()).with_file_name("clippy-driver");
     if linter.is_file() {

@@ -178,20 +178,20 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_selects_the_crates_that_read_it() {
+    fn a_changed_data_file_selects_the_crates_that_read_it() {
         let selection = select(&["samples/job.toml"], &["proto/job/src/plan/mod.rs"]);
         assert_eq!(selection.crates, BTreeSet::from(["job".to_owned()]));
     }
 
     #[test]
-    fn a_file_of_the_build_selects_every_crate() {
+    fn a_changed_build_file_selects_every_crate() {
         for file in ["Cargo.lock", "Cargo.toml", ".cargo/config.toml"] {
             assert_eq!(crates(&[file]).len(), 6, "{file}");
         }
     }
 
     #[test]
-    fn federations_run_only_where_their_own_tests_have_changed() {
+    fn end_to_end_modules_run_only_if_changed_or_static_checks() {
         let selection = select(
             &["dp/src/lib.rs", "tests/tests/training/queue.rs", "tests/tests/portal/mod.rs"],
             &[],

@@ -16,7 +16,8 @@ impl Dataset {
     /// public bounds.
     ///
     /// - Standardised features are `(u - mean) * inverse_sd` clamped to ±[`STANDARDISED_LIMIT`], or 0 if missing.
-    /// - Inputs scaled only by public bounds are in `[-1, 1]` (blocks: `[0, 1]`), or 0 if missing.
+    /// - Inputs scaled only by public bounds are in `[-1, 1]` (`[0, 1]` for a block feature, which is a run of numbered
+    ///   columns such as pixels), or 0 if missing.
     /// - Categories are one-hot encoded over the listed values.
     /// - Text is a window's exact token IDs, followed by [`PADDING`](crate::PADDING).
     ///

@@ -81,8 +81,8 @@ pub(crate) fn is_clamped(spec: &QuerySpec, column: &str) -> bool {
     in_analysis || spec.groups.iter().any(in_bands) || spec.tables.iter().any(in_table)
 }
 
-/// Scans the whole table and computes the query's sums. `grid` is the fixed-point grid of the release, and `rng` drives
-/// stochastic rounding to that grid.
+/// Scans the whole table and computes the query's sums. `grid` is the fixed-point grid in which the sums are encoded,
+/// and `rng` drives stochastic rounding to that grid.
 ///
 /// # Errors
 /// As [`Table::select`] for the query's columns, or if reading the file fails. Neither error depends on a cell's value.

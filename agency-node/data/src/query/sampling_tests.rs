@@ -1,6 +1,6 @@
 //! Tests that per-person row sampling is bounded, uniform and independent of other persons.
 //!
-//! Sums are fixed-point with 4 grid steps per unit, so counts are scaled by 4 and squared norms by 16. Test rows have
+//! Sums are fixed-point numbers with a step of 1/4, so counts are scaled by 4 and squared norms by 16. Test rows have
 //! the columns `who,port,x,y`.
 
 use proptest::prelude::*;

@@ -12,7 +12,7 @@ use tributary_value::{matching, number};
 pub enum Cell<'a> {
     /// Null, or an empty text.
     Missing,
-    /// Trimmed, non-empty text. It is UTF-8 unless the file is not.
+    /// Trimmed, non-empty text. It may be invalid UTF-8 if the file contains invalid UTF-8.
     Text(&'a [u8]),
     /// A whole number.
     Integer(i64),

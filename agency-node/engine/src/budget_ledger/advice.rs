@@ -59,7 +59,8 @@ impl BudgetAdvice {
     }
 }
 
-/// Returns a number of releases of the job's main operation (training) that fits the budget, found by bisection.
+/// Returns a number of releases of the job's training operation (one per round attempt) that fits the budget, found by
+/// bisection.
 fn find_release_count(
     planned: &PlannedReleases,
     budget_fraction: impl Fn(Option<PlannedReleases>) -> f64,
@@ -131,8 +132,7 @@ impl std::fmt::Display for BudgetAdvice {
             (Some(rounds), Some(noise)) => write!(f, "The job would fit the budget {rounds}, or {noise}"),
             (Some(suggestion), None) | (None, Some(suggestion)) => write!(f, "The job would fit the budget {suggestion}"),
             (None, None) => f.write_str(
-                "No number of rounds and no noise multiplier would make the job fit the budget; the budget limit is \
-                 permanent",
+                "No number of rounds and no noise multiplier would make the job fit the budget; the dataset's epsilon limit cannot be raised",
             ),
         }
     }

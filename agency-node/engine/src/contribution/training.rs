@@ -1,4 +1,5 @@
-//! The training round: a sample's clipped gradients, or the model update from local training.
+//! The contribution to a training round: the sum of the sampled records' clipped gradients, or the model update from
+//! local training.
 
 use rand_core::RngCore as _;
 use tributary_job::spec::{LocalSpec, OptimiserKind};

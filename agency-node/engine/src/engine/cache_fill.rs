@@ -1,5 +1,5 @@
-//! Fills a trainer's cache of records in table order, so that the cache's contents do not depend on which records the
-//! rounds sample.
+//! Fills a trainer's per-record cache of frozen-layer outputs in table order, so that the cache's contents do not
+//! depend on which records the rounds sample.
 //!
 //! If sampled records were cached when they are first drawn, a round's duration would show how many of them earlier
 //! rounds have drawn. Filling the whole cache before the first round could take longer than the aggregator waits for a

@@ -80,8 +80,8 @@ impl Engine {
         self.trainer.take_if(|(owner, _)| *owner == job.hash().0).map(|(_, trainer)| trainer)
     }
 
-    /// Drops a fully created trainer if its job has ended, or is waiting for an approval or a permitted hour, which may
-    /// take days.
+    /// Drops a fully created trainer if its job has ended, or if the job is waiting for an approval or for a time
+    /// window in the policy's `hours`. Such a wait may take days.
     pub(super) fn drop_unused_trainer(&mut self) {
         let is_awaited = |job: &[u8; 32]| {
             self.waiting.iter().any(|waiting| waiting.hash == *job && waiting.lacks_trainer())

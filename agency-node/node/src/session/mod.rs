@@ -162,9 +162,9 @@ async fn read_close_reason(
                 return classify_refusal(&refused, storage).await.map(Some);
             }
             Ok(ToNode::KnownLedger(reported_ledger)) => {
-                let marks = HeadHasher::load(storage).await?;
+                let hasher = HeadHasher::load(storage).await?;
                 if let Some(why) =
-                    halt::check(storage, &marks, reported_ledger, own_entries).await?
+                    halt::check(storage, &hasher, reported_ledger, own_entries).await?
                 {
                     return Ok(Some(SessionEnd::Halted(why)));
                 }
@@ -282,9 +282,9 @@ async fn exchange_frames(
             ToNode::Refused(refused) => Some(refused.clone()),
             ToNode::KnownLedger(reported_ledger) => {
                 gate.write_all(storage).await?;
-                let (marks, own) =
+                let (hasher, own_entries) =
                     (HeadHasher::load(storage).await?, engine.ledger().head().length);
-                if let Some(why) = halt::check(storage, &marks, *reported_ledger, own).await? {
+                if let Some(why) = halt::check(storage, &hasher, *reported_ledger, own_entries).await? {
                     return Ok(SessionEnd::Halted(why));
                 }
                 gate.reported_head.mark_checked();

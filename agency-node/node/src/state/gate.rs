@@ -57,8 +57,8 @@ pub struct NotCharged(String);
 
 impl Gate {
     /// Creates a gate that also reports the ledger's head to the aggregator.
-    pub fn new(marks: HeadHasher) -> Self {
-        Self { reported_head: ReportedHead::new(marks), ..Self::default() }
+    pub fn new(head_hasher: HeadHasher) -> Self {
+        Self { reported_head: ReportedHead::new(head_hasher), ..Self::default() }
     }
 
     /// Queues a state change for the next transaction.

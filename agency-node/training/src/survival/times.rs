@@ -22,7 +22,7 @@ impl SurvivalTimes {
         Intervals::new(ends).map(Self)
     }
 
-    /// Estimates the baseline hazard of each interval from the labels.
+    /// Estimates each interval's baseline hazard, in expected events per interval, from the labels.
     pub(crate) fn estimate_baseline(&self, labels: &[f32]) -> Vec<f32> {
         // Start each interval with a prior of half an event in one interval of exposure, which keeps every hazard
         // positive.

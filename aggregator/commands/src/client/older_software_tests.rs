@@ -202,7 +202,7 @@ async fn continued_trees_keep_the_method_of_the_earlier_job() {
 }
 
 #[test]
-fn limit_of_1000_trees_suffices_for_a_wide_table() {
+fn default_trees_per_round_of_a_wide_table_fits_an_explicit_tree_count() {
     let column = |i| {
         format!("[[data.features]]\nkind = \"numeric\"\ncolumn = \"c{i}\"\nmin = 0.0\nmax = 1.0\n")
     };

@@ -181,7 +181,7 @@ impl Config {
     /// Reads and checks `aggregator.toml` in the data directory.
     ///
     /// # Errors
-    /// If it is missing, has unknown fields or impossible values.
+    /// If the file is missing, or has unknown fields or invalid values.
     pub fn load(data_dir: &Path) -> Result<Self, ConfigError> {
         settings::load(data_dir.join(FILE), "aggregator init", Self::parse)
     }

@@ -340,8 +340,8 @@ async fn revocation_set(store: &Store) -> anyhow::Result<RevocationSet> {
             .iter()
             .filter_map(|(text, seconds)| Some((member(text)?, to_time(*seconds))))
             .collect(),
-        // Add one second to each sign-out time, so that the sign-out covers the whole second in which it happened. The
-        // order of events within that second is unknown.
+        // A member is signed out when one of its certificates is revoked. Add one second to each sign-out time, so that
+        // the sign-out covers the whole second in which it happened. The order of events within that second is unknown.
         signed_out: revoked
             .signed_out
             .iter()

@@ -78,7 +78,8 @@ async fn study_notification(
     let status = match studies::status(view, hash).await {
         Ok(status) if !status.is_over => status,
         Err(OperationError::Store(error)) => return Err(error),
-        // The study has ended, is hidden by project isolation, or is a project's charter.
+        // The study has ended, is hidden by project isolation, or is a project's charter (the request that agencies
+        // approve to join the project).
         _ => return Ok(None),
     };
     let Some(agency_decision) = status.agencies.iter().find(|one| one.agency == agency) else {

@@ -80,7 +80,7 @@ impl ProjectStatus {
             ("purpose", project.purpose.clone()),
             ("members", members.unwrap_or_else(|| "nobody".to_owned())),
             ("datasets", format!("{}{hidden}", project.datasets.join(", "))),
-            ("privacy limit", format!("epsilon {} per privacy budget", project.epsilon)),
+            ("privacy limit", format!("epsilon {} in total from each dataset's budget at each agency", project.epsilon)),
             ("status", self.summary()),
         ];
         let rows = self.charters.iter().flat_map(|charter| {
@@ -122,9 +122,9 @@ pub fn find_by_name<'a>(
 ) -> Result<&'a ProjectStatus, OperationError> {
     all.iter().find(|project| project.name() == name).ok_or_else(|| {
         let suggestion = nearest(name, all.iter().map(ProjectStatus::name));
-        let suggestion = suggestion.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
+        let suggestion = suggestion.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_else(|| ".".to_owned());
         OperationError::Unknown(format!(
-            "no project {name}{suggestion}. `aggregator project list` lists your projects, and an operator adds members"
+            "no project {name}{suggestion} `aggregator project list` lists your projects, and an operator adds members"
         ))
     })
 }
@@ -191,7 +191,7 @@ fn describe_decision(decision: &AgencyDecision) -> String {
     match decision.standing {
         ApprovalState::Approved => format!("joined until {}", decision.until_text()),
         ApprovalState::Refused if decision.message.is_none() => {
-            "a data steward refused or left the project".to_owned()
+            "a data steward refused or withdrew the agency's approval".to_owned()
         }
         ApprovalState::Unanswered => "no answer yet".to_owned(),
         ApprovalState::Outdated => "not asked: its software does not support projects".to_owned(),

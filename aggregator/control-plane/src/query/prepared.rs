@@ -118,8 +118,8 @@ pub struct PreparedQuery {
     pub left_out: Vec<OmittedAgency>,
     /// Notes to show with the answer, one line each.
     pub remarks: Vec<String>,
-    /// The dataset's catalogue entries of the agencies that publish their policy limits. The dataset cards are removed
-    /// from these copies.
+    /// The catalogue entries for this dataset in which an agency publishes its policy limits. The dataset cards are
+    /// removed from these copies.
     pub(super) entries_with_limits: Vec<Entry>,
 }
 
@@ -437,9 +437,9 @@ pub(super) fn unknown_table_message(table: &str, catalogue: &[Entry]) -> String 
     let names = catalogue.iter().map(|entry| entry.report.dataset.as_str());
     let suggestion =
         nearest(table, names).map(|suggestion| format!("; did you mean {suggestion}?"));
-    let suggestion = suggestion.unwrap_or_default();
+    let suggestion = suggestion.unwrap_or_else(|| ".".to_owned());
     format!(
-        "no agency has a dataset {table}{suggestion}. `aggregator catalogue search` lists the available datasets"
+        "no agency has a dataset {table}{suggestion} `aggregator catalogue search` lists the available datasets"
     )
 }
 

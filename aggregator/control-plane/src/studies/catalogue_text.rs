@@ -11,7 +11,7 @@ use crate::studies::{AgencyDecision, ApprovalState, StudyStatus};
 /// Maximum number of columns listed under a dataset.
 const MAX_COLUMNS: usize = 6;
 
-/// Maximum number of titles listed for a dataset that agencies title differently. The same maximum applies to the lists
+/// Maximum number of titles listed if a dataset's title differs between agencies. The same maximum applies to the lists
 /// of policy limits and remaining budgets.
 const MAX_TITLES: usize = 4;
 

@@ -55,7 +55,8 @@ pub struct SubmittedStudy {
     pub submission_notes: Vec<String>,
 }
 
-/// Stores a study that has passed the checks of its project, for the agencies that it concerns. `at` is in Unix seconds.
+/// Stores a study for later delivery to the agencies that it addresses. The study must already have passed the checks
+/// of its project. `at` is in Unix seconds.
 pub(crate) async fn store_study(
     view: &View,
     study: Study,

@@ -29,7 +29,7 @@ pub async fn check_results(
         return Ok(());
     }
     Err(OperationError::Refused(format!(
-        "job {} belongs to a study of {}, whose purpose the agencies have approved: ask for access yourself \
+        "job {} belongs to a study of {}, and the agencies have approved only that study's purpose: ask for access yourself \
          (`aggregator access request`)",
         job.id, study.submitter
     )))

@@ -57,7 +57,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn submission_notes_list_recipients_absentees_and_excluding_terms() {
+async fn submission_notes_list_recipients_missing_datasets_and_conflicting_terms() {
     let fixture = Fixture::new().await;
     let done = fixture.request(FILE, "researcher/ada").await.unwrap();
     assert_eq!(

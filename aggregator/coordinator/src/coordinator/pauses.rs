@@ -1,8 +1,8 @@
 //! Resumes an upload after a broken session. The received chunks are kept for a while, and the upload continues with
 //! the next chunk when the agency reconnects.
 //!
-//! Of a round's phases, only uploads are resumed: they are the longest part of a round, and their privacy cost is
-//! already charged and their bytes are identical on every transmission. This module must stay independent of a chunk's
+//! Of a round's phases, only uploads are resumed: they are the longest part of a round, their privacy cost is already
+//! charged, and their bytes are identical on every transmission. This module must stay independent of a chunk's
 //! contents.
 
 use tributary_secagg::{NodeIndex, ServerPhase};

@@ -97,8 +97,8 @@ impl Coordinator {
         })
     }
 
-    /// Returns the rank that this job's offers carry; a lower rank has priority. Returns `None` if the job is a query
-    /// or is past the offer stage.
+    /// Returns the rank that this job's offers carry; a lower rank has priority. A job whose key agreement was
+    /// interrupted gets the first rank. Returns `None` if the job is a query or is past the offer stage.
     pub fn offer_rank(&self, queue_rank: u64) -> Option<u64> {
         let is_ranked = self.is_offered() && !self.job.spec().is_query();
         is_ranked.then_some(if self.epoch > 0 { FIRST_RANK } else { queue_rank })

@@ -30,7 +30,7 @@ pub fn take_peak_bytes() -> usize {
     PEAK_BYTES.replace(LIVE_BYTES.get())
 }
 
-/// Returns scratch space on the mock disk for values of any length.
+/// Returns scratch space that writes every value, however short, to the mock disk.
 pub fn disk() -> Scratch {
     Scratch::new(0, || Ok(Disk(Cursor::new(Vec::new()))))
 }

@@ -191,8 +191,8 @@ mod tests {
             (&b"a = 1\r\nb = \"Gr\xf6\xdfe\""[..], "line 2 is not UTF-8"),
             (b"PK\x03\x04\0\0", "not a text file"),
             (b"\xff\xfe\0\0a\0\0\0", "not a text file"),
-            (b"\xff\xfea\0b", "damaged"),
-            (b"\xff\xfe\0\xd8", "damaged"),
+            (b"\xff\xfea\0b", "not valid UTF-16"),
+            (b"\xff\xfe\0\xd8", "not valid UTF-16"),
             (b"\xef\xbb\xbf\r\n", "empty"),
             ((largest + "#").as_bytes(), "at most"),
         ] {

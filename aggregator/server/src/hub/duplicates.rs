@@ -43,8 +43,8 @@ impl Hub {
     }
 
     /// Decides whether a session may open, and returns the message for the session that it replaces. Refuses the new
-    /// session if a connected copy takes precedence, or if the new node's software is too old to detect that it is a
-    /// copy. `known` is the agency's last known ledger head.
+    /// session if the agency's already connected process takes precedence, or if the new node's software is too old to
+    /// detect that it is a copy. `known` is the agency's last known ledger head.
     pub(super) fn admit_session(
         &mut self,
         agency: &str,

@@ -1,4 +1,4 @@
-//! Stores which agencies are connected, for `aggregator status` and the other processes.
+//! Stores which agencies are connected, for `aggregator status` and the other aggregator processes of a cluster.
 
 use std::collections::HashMap;
 

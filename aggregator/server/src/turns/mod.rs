@@ -12,7 +12,8 @@ use tributary_coordinator::{Timeouts, TurnReadiness};
 /// Time after which an unfinished query yields to training, as a multiple of the timeout of one protocol step.
 const MAX_QUERY_STEPS: u64 = 4;
 
-/// A query that still awaits an agency's reply yields to the next query after the step timeout divided by this number.
+/// A query that still awaits an agency's reply yields to the next query after holding the turn for
+/// `timeouts.step / SILENT_AGENCY_DIVISOR`.
 const SILENT_AGENCY_DIVISOR: u64 = 4;
 
 /// Returns the maximum time for which queries pause training, apart from finishing a running attempt.

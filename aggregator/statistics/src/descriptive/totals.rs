@@ -5,7 +5,7 @@ use tributary_analyses::PublishedSum;
 use tributary_analyses::descriptive::Encoding;
 use tributary_analyses::distributions::Z_95;
 
-/// A count below this many standard deviations of its noise is not shown.
+/// A count is shown only if it is at least this multiple of the standard deviation of its noise.
 pub(super) const MIN_COUNT_DEVIATIONS: f64 = 3.0;
 
 /// One entry of the summed vector, such as the number of events in one group and time interval.

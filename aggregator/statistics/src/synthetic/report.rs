@@ -30,7 +30,7 @@ The rows in this folder are artificial. They are for preparing analyses, not for
 then run it on the real data. Estimates, intervals and p-values from these rows are wrong.
 
 - `AGENCY/TABLE.csv` was written by `tributary synthesize`. Use this folder as `--data`. The agencies differ only in their
-  numbers of rows, and the rows of one person are unrelated.
+  numbers of rows, and rows with the same person identifier are no more alike than any other rows.
 - `TABLE.measurement.json`, if present, has the counts that were measured. `tributary synthesize --from-measurement FILE
   --out DIR` makes more rows from it at no privacy cost. Rows made with `--from-cards` have independent columns instead.
 

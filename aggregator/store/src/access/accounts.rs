@@ -1,6 +1,6 @@
 //! Single sign-on accounts. Each is identified by an issuer and a subject, and has the same name in all roles. The
-//! column `shown` stores the display name. For rate limiting, `wrong_codes` counts the incorrect device codes that the
-//! user has entered since the time `wrong_since`.
+//! column `shown` stores the display name. For rate limiting, `wrong_codes` counts the incorrect device codes (the
+//! one-time codes of `tributary connect --portal`) that the user has entered since the time `wrong_since`.
 //!
 //! This module is independent of the sign-in protocol and of the mapping from groups to roles.
 

@@ -60,7 +60,7 @@ async fn concurrent_processes_share_one_audit_log_and_redeem_a_token_once() {
 }
 
 #[tokio::test]
-async fn a_step_waits_for_no_other_job_and_a_frozen_process_loses_its_locks() {
+async fn commit_ignores_other_jobs_locks_and_a_frozen_process_loses_its_locks() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let stores = open_stores(&postgres, 2).await;
     let (frozen, other) = (&stores[0], &stores[1]);

@@ -1,4 +1,5 @@
-//! Mail to one person at a time, over the same SMTP client as the notifications of `[[follow]]`.
+//! Mail to one person at a time, over the same SMTP client as the notification targets that `[[follow]]` sections
+//! configure.
 //!
 //! The caller decides who gets a message and when it is tried again.
 

@@ -1,8 +1,8 @@
 //! Limits on the load from unauthenticated clients, which can start a sign-in and then request its callback URL with an
 //! arbitrary authorization code.
 //!
-//! The limits delay other users but never reject them, because only the identity provider can distinguish a valid code
-//! from an invalid one. The limits apply per process and make no access decisions.
+//! During a flood of such requests, the limits delay every sign-in but reject none, because only the identity provider
+//! can distinguish a valid code from an invalid one. The limits apply per process and make no access decisions.
 
 use std::collections::{HashMap, VecDeque};
 use std::mem::{Discriminant, discriminant};
@@ -69,7 +69,8 @@ impl CallLimiter {
 }
 
 impl RedeemedSignIns {
-    /// Records a sign-in's callback, and returns whether it is that sign-in's first callback.
+    /// Records a sign-in's callback, and returns whether it is that sign-in's first callback. `browser` is the secret
+    /// that the browser holds for this sign-in.
     pub(super) fn record_first_use(&self, browser: &Secret) -> bool {
         let hash = browser.hash("redeemed");
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);

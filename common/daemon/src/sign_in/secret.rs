@@ -1,5 +1,5 @@
-//! A random secret held by one browser or command, and the values derived from it. The derivations are one-way, so the
-//! derived values may appear in the store, URLs and forms.
+//! A random secret held by one browser or command, and the values derived from it. The derivations are one-way, so a
+//! derived value that appears in the store, a URL or a form does not reveal the secret.
 
 use std::fmt;
 

@@ -82,10 +82,10 @@ impl Release {
     /// (`s C (1 + eta) max_units_per_node`) and the largest L with `n L + kappa sigma_local sqrt(n) < 2^31`,
     /// `kappa = sqrt(2 ln(2d / 1e-6))`. In the first case nothing is ever clamped; in the second, a value is clamped
     /// only if the contributions of `L / (s C)` privacy units point along one coordinate. A clamp below both would
-    /// trade accuracy for bandwidth, by an amount that depends on the data; so lanes are narrow exactly where
-    /// `max_units_per_node` is a node's true maximum, and 32 bits wide where it is a generous cap. In compact encoding
-    /// the most that a batch can reach is taken to be `kappa s C (1 + eta) m / sqrt(block)`, where `block` is the
-    /// rotation's block size and m bounds the size of a Poisson sample. This bounds a coordinate of the rotated sum
+    /// trade accuracy for bandwidth, by an amount that depends on the data, and is not used. Lanes are therefore narrow
+    /// where `max_units_per_node` is a node's true maximum, and 32 bits wide where it is a generous cap. In compact
+    /// encoding the most that a batch can reach is taken to be `kappa s C (1 + eta) m / sqrt(block)`, where `block` is
+    /// the rotation's block size and m bounds the size of a Poisson sample. This bounds a coordinate of the rotated sum
     /// except with probability 1e-6. If each coordinate belongs to a single node, L replaces `n L`.
     ///
     /// Privacy depends on neither clamp nor lane width, and the accountant reads neither. The clamp is 1-Lipschitz and

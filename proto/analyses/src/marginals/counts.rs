@@ -59,7 +59,8 @@ pub struct CountTable {
     pub columns: Vec<usize>,
     /// The counts; the last column's bin varies fastest.
     pub counts: Vec<f64>,
-    /// The standard deviation of the noise in each count. It is positive, also for exact sums.
+    /// The standard deviation of the noise in each count. It is at least `MIN_NOISE`, even for sums without noise, so
+    /// that inverse-variance weights are finite.
     pub noise: f64,
 }
 

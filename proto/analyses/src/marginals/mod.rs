@@ -7,9 +7,9 @@
 //! | 3 to 10 | all pairs of columns by their bins, repeatedly | with a target: the triples |
 //! | 8 to 10, with a target | the chosen triples instead | |
 //!
-//! All rounds have the same privacy cost, so a measurement gets a larger share of the budget by being repeated and
-//! averaged. The scheme follows "select, measure, generate" (McKenna, Miklau and Sheldon 2021), except that the
-//! selection uses noisy counts, because no party has the exact ones.
+//! All rounds have the same privacy cost, so a table of counts gets a larger share of the budget by being measured
+//! repeatedly and averaged. The scheme follows "select, measure, generate" (McKenna, Miklau and Sheldon 2021), except
+//! that the selection uses noisy counts, because no party has the exact ones.
 
 mod binning;
 mod counter;

@@ -107,7 +107,7 @@ fn correlated_analysis(target: Option<&str>) -> (Marginals, Context) {
 }
 
 #[test]
-fn a_person_with_equal_rows_has_a_norm_of_one_in_every_round_without_clipping() {
+fn a_person_with_identical_rows_has_a_norm_of_one_in_every_round_without_clipping() {
     let (settings, mut context) = correlated_analysis(Some("c2"));
     context.records_per_person = Some(3);
     let sums = run(&settings, &context, &correlated_table(5000, |_| 3), 1.0);

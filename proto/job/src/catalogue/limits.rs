@@ -223,7 +223,7 @@ impl Limits {
     /// Returns the number of colluders that a job with this many agencies must tolerate.
     #[must_use]
     pub fn colluders(&self, agencies: u16) -> u16 {
-        // Subtract the same tolerance as the node does, so that floating-point error cannot round 0.1 * 30 up to 4.
+        // Subtract the same tolerance as the node does, so that floating-point error cannot round 0.07 * 100 up to 8.
         let by_share = (self.min_corrupt_fraction * f64::from(agencies) - 1e-9).ceil();
         self.min_colluders.max(by_share as u16)
     }

@@ -341,14 +341,14 @@ impl ModelSpec {
     }
 }
 
-/// Checks that the label is an unweighted class label, which every supervised family supports.
+/// Checks that the label is a class label without class weights, which every supervised family supports.
 fn check_plain_label(data: &DataSpec, family: &dyn Family) -> Result<(), SpecError> {
     let name = family.name();
     if data.label.is_number() {
         let alternatives = match family.custom_network() {
             Some(_) => {
                 "\"mlp\" and \"trees\" do. A custom network learns numeric targets without a label: put the column \
-                 after the features that it reads, and set model.target = \"features\""
+                 in data.features after the network's input features, and set model.target = \"features\""
             }
             None => "\"mlp\" and \"trees\" do",
         };

@@ -3,7 +3,8 @@
 //! Normalised labels make learning speed and signal-to-noise ratio independent of the label's unit. A number is
 //! standardised. A count is divided by a multiple of its mean or standard deviation, whichever is larger. The
 //! statistics round estimates the label's mean and standard deviation, as for standardised features. A model output of
-//! 0 predicts the label's mean or, for counts with an exposure, the mean rate.
+//! 0 predicts the label's mean. For counts with an exposure, it predicts a rate: the mean count divided by the
+//! geometric mean of the exposures.
 //!
 //! This module uses the platform's `exp` and `ln`, so no value that parties must agree on may depend on it.
 
@@ -215,8 +216,9 @@ impl LabelScale {
         }
     }
 
-    /// Returns the constant baseline prediction: the mean or mean rate. For counts with exposures it is approximate,
-    /// because noise obscures the spread of the exposures.
+    /// Returns the constant baseline prediction: the label's mean or, for counts with exposures,
+    /// `exposure * mean count / mean exposure`. The latter is approximate, because noise obscures the spread of the
+    /// exposures.
     #[must_use]
     pub fn constant_prediction(&self, exposure: Option<f64>) -> f64 {
         self.prediction(-self.log_mean_excess as f32, exposure)
@@ -244,7 +246,7 @@ impl LabelScale {
         }
     }
 
-    /// Returns the Poisson offset: the logarithm of the expected `count / unit` at the mean rate.
+    /// Returns the Poisson offset: the logarithm of the expected `count / unit` for a model output of 0.
     fn offset(&self, log_exposure: Option<f64>) -> f64 {
         (self.mean / self.unit).ln()
             + log_exposure.map_or(0.0, |exposure| exposure - self.mean_log_exposure)

@@ -3,7 +3,7 @@
 
 use crate::spec::JobSpec;
 
-/// Maximum number of queries awaiting acceptance, besides the one in the slot.
+/// Maximum number of queries that wait for all their agencies to accept them, besides the query in the slot.
 pub const MAX_WAITING_QUERIES: usize = 32;
 
 /// Which of a party's slots a job takes.

@@ -250,7 +250,7 @@ impl Tally {
         errors.require(
             has_count && all_have_counts,
             field,
-            "counts no rows, so its sums cannot be interpreted",
+            "must include a row count, which is needed to interpret its sums",
         );
         errors.into_result()
     }
@@ -264,7 +264,7 @@ impl Moments {
         errors.require(
             has_one_or_two && ordered,
             field,
-            "moments need one column, or two in ascending order",
+            "moments need one column, or two different columns sorted by name",
         );
         let distinct: BTreeSet<_> = self.products.iter().collect();
         let known = self.products.iter().all(|powers| {

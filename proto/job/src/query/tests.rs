@@ -136,7 +136,7 @@ fn validation_reports_all_errors_together() {
         ),
         ("finite width", problems(&|spec| spec.groups = vec![bands(0.0)])),
         ("more than", problems(&|spec| spec.groups = vec![bands(1.0); 4])),
-        ("counts no rows", problems(&|spec| spec.tables[0].rows = false)),
+        ("must include a row count", problems(&|spec| spec.tables[0].rows = false)),
         (
             "only numeric columns",
             problems(&|spec| {

@@ -173,7 +173,7 @@ impl JobSpec {
         match (self.privacy.mode, &self.training.local) {
             (PrivacyMode::Silo, None) => Err(SpecError::new(
                 "training.local",
-                "mode \"silo\" protects a whole model update: specify how agencies train locally",
+                "mode \"silo\" protects each agency's whole model update: specify how agencies train locally",
             )),
             (PrivacyMode::Silo, _) if self.privacy.sampling_rate < 1.0 => Err(SpecError::new(
                 "privacy.sampling_rate",

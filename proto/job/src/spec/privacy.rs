@@ -121,9 +121,9 @@ pub struct PrivacySpec {
     pub sampling_rate: f64,
     /// Noise multiplier of the statistics round, which estimates the features' means and variances before training. The
     /// job's planned privacy cost includes `secure_aggregation.max_attempts` attempts of this round. The default is the
-    /// larger of 20 and the multiplier at which these attempts use 8 % of the job's privacy budget. In a job without
-    /// `epsilon`, the default is 20. For boosted trees, the default multiplier uses about a tenth of the budget (a
-    /// thirtieth with method `random`).
+    /// larger of 20 and the multiplier at which these attempts use 8 % of the job's privacy budget, measured as mu^2 in
+    /// Gaussian differential privacy rather than as epsilon. In a job without `epsilon`, the default is 20. For boosted
+    /// trees, the default multiplier uses about a tenth of the budget (a thirtieth with method `random`).
     #[serde(default = "default_statistics_noise")]
     #[schemars(default = "not_given")]
     pub statistics_noise_multiplier: f64,
@@ -227,7 +227,7 @@ impl PrivacySpec {
 impl AdaptiveClip {
     fn validate(&self, mode: PrivacyMode) -> Result<(), SpecError> {
         let field = |name: &str| format!("privacy.adaptive_clip.{name}");
-        let problem = "mode \"none\" has no clip norm to adapt: remove `adaptive_clip`";
+        let problem = "mode \"none\" does not support adaptive clipping: remove `adaptive_clip`";
         require(mode.is_private(), "privacy.adaptive_clip", problem)?;
         let mut errors = ErrorCollector::default();
         let quantile = self.quantile > 0.0 && self.quantile < 1.0;

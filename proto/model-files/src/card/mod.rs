@@ -263,7 +263,8 @@ impl ModelCard {
     }
 
     /// Copies from `stated` the fairness details that only the aggregator can supply: any waiver of the fairness gate,
-    /// and the number of earlier jobs. Has no effect if the job does not compare groups.
+    /// and the number of earlier jobs with a fairness gate on the same dataset and label. Has no effect if the job does
+    /// not compare groups.
     #[must_use]
     pub fn with_stated_fairness(self, stated: Option<Fairness>) -> Self {
         let fairness = self.fairness.map(|derived| derived.with_stated(stated.unwrap_or_default()));
@@ -275,7 +276,7 @@ impl ModelCard {
     pub fn with_lineage(self, lineage: &Lineage) -> Self {
         let uses = || lineage.datasets_in_model().map(|(_, used)| used);
         let markings: BTreeSet<&str> = uses().flat_map(|used| used.markings()).collect();
-        // Deduplicate, because an earlier job often used the same dataset.
+        // Deduplicate, because a job often uses the same dataset as the job whose model it continues.
         let withdrawn: BTreeSet<String> =
             uses().filter_map(|used| used.withdrawn.clone()).collect();
         let origin = Origin {

@@ -179,7 +179,7 @@ fn shuffle_ring(n: u16, coin: &Digest) -> Vec<NodeIndex> {
 struct CoinWordStream<'a> {
     coin: &'a Digest,
     counter: u64,
-    /// Unused words of the block, the next one last.
+    /// The unused words of the current block, in reverse order.
     block: Vec<u32>,
 }
 

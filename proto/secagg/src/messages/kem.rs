@@ -12,9 +12,9 @@ use crate::ids::{NodeIndex, NodeSet};
 pub const KEM_CIPHERTEXT: usize = 1088;
 
 /// An ML-KEM encapsulation that node `from` made for the public key of node `to`, with `from`'s confirmation that it
-/// holds the shared secrets of this direction. The signature makes the ciphertext as authentic as the signed hello
-/// messages from the first half of the set-up, so that breaking X25519 alone does not enable a man-in-the-middle
-/// attack.
+/// holds both the pair's X25519 secret and the encapsulated secret. The signature makes the ciphertext as authentic as
+/// the signed hello messages from the first half of the set-up, so that breaking X25519 alone does not enable a
+/// man-in-the-middle attack.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KemParcel {
     /// The node that encapsulated.

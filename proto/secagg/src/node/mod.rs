@@ -1,10 +1,11 @@
 //! The node's side of the protocol: one state machine per attempt, and one file per phase.
 //!
 //! The state machine consumes messages and calls, and returns messages to send and requests to the caller. It has no
-//! clock and no storage. The caller must *persist, then send*. The epoch's advanced key chains must be durable before
-//! the commit is sent, and the privacy budget charge before [`NodeRound::release_upload`] is called. The `SurvivorAck`,
-//! `UnmaskShares` and `ResultAck` messages must each be durable before they are sent. The caller resends from its own
-//! store, because the state machine never generates a message twice.
+//! clock and no storage. The caller must *persist, then send*. Opening an attempt advances the epoch's key chains,
+//! whose new state must be durable before the commit is sent. The privacy budget charge must be durable before
+//! [`NodeRound::release_upload`] is called. The `SurvivorAck`, `UnmaskShares` and `ResultAck` messages must each be
+//! durable before they are sent. The caller resends from its own store, because the state machine never generates a
+//! message twice.
 
 mod acknowledge;
 mod chains;

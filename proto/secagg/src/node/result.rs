@@ -1,5 +1,7 @@
 //! The end of a round at a node (check 10 in `PROTOCOL.md`). The node receives the sum, verifies it against its signed
-//! root hash, signs the resulting model state, and waits for a quorum certificate on the same state.
+//! root hash, signs the resulting model state, and waits for a quorum certificate on the same state. In this module,
+//! `manifest` is the digest of the attempt's survivor manifest (the list of the survivors and their vectors), not of
+//! the job's manifest.
 
 use super::{Attempt, NodeOutput, State, Transition};
 use crate::CHUNK_LANES;
@@ -36,7 +38,7 @@ impl Revealed {
     pub(super) fn on_result(self, attempt: &Attempt, result: &RoundResult) -> Transition {
         attempt.check_signature(result)?;
         if result.manifest != self.manifest {
-            return Err(Fault::aggregator("sent the result of another manifest"));
+            return Err(Fault::aggregator("sent the result of another survivor manifest"));
         }
         let sum_root = self.chunks.root().map_err(Fault::aggregator)?;
         if sum_root != result.sum_root {
@@ -100,7 +102,7 @@ impl Attested {
     pub(super) fn on_quorum(self, attempt: &Attempt, quorum: ResultQc) -> Transition {
         quorum.verify(&attempt.config.roster)?;
         if quorum.manifest_hash != self.manifest || quorum.survivors != self.survivors {
-            return Err(Fault::aggregator("presented a result certificate of another manifest"));
+            return Err(Fault::aggregator("presented a result certificate of another survivor manifest"));
         }
         if quorum.sum_root != self.sum_root {
             return Err(Fault::aggregator(format!(

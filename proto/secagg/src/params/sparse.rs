@@ -14,8 +14,8 @@
 //! node's self mask, so the component's sum stays hidden.
 //!
 //! The term `ceil((q_k + k - 1.25) / 2)` ensures that a node's self seed and escrow seed are never both reconstructed.
-//! Honest neighbours reveal a share of one seed and corrupt neighbours of both. That is `k + q_k` shares in all, fewer
-//! than twice `shamir_t`.
+//! Each honest neighbour reveals its share of one seed, and each corrupt neighbour reveals its shares of both. That is
+//! `k + q_k` shares in all, fewer than twice `shamir_t`.
 //!
 //! **Why q_m is computed over all N nodes.** Any m ring positions hold a uniform m-subset of the N nodes, and there are
 //! N windows of k/2 positions and N windows of k positions around a node. The union bound over all windows is N times

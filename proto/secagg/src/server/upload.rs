@@ -22,7 +22,7 @@ use crate::spool::Spool;
 use crate::sum::Accumulator;
 use crate::vector::{ChunkStream, Shape, VectorKind};
 
-/// Receives the masked vectors of the granted nodes.
+/// Receives the masked vectors of the granted nodes, which are those admitted to upload in this attempt.
 pub(super) struct Uploading {
     relays: Arc<Relays>,
     granted: NodeSet,

@@ -5,8 +5,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-/// Maximum number of 16-byte patterns watched per thread. Patterns are stored bit-inverted. Otherwise the scan would
-/// find their own stack copies, which padding bytes can carry to the heap.
+/// Maximum number of 16-byte patterns watched per thread. Patterns are stored bit-inverted. Otherwise the test's own
+/// copies on the stack could reach the heap as padding bytes, and be counted as unwiped secrets.
 const MAX_PATTERNS: usize = 8;
 
 thread_local! {

@@ -4,8 +4,8 @@
 //!
 //! One seed determines the delays, disconnects, partitions, duplicate frames, slow nodes, deadlines, and crashes before
 //! and after each durable write. Key pairs come from the cryptographic library's generator, so a run must not depend on
-//! their bytes: a seed always gives the same event trace. The sparse graph does depend on the keys, so for it only the
-//! plan is reproducible.
+//! their bytes: a seed always gives the same event trace. The sparse graph does depend on the keys, so in a run with a
+//! sparse graph the seed reproduces the `Plan` but not the event trace.
 //!
 //! ```text
 //! plan                  parameters derived from the seed

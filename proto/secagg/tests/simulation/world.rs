@@ -47,7 +47,7 @@ pub enum Work {
 
 /// A simulation event. `incarnation`, `connection` and `timer` are counters that identify events made obsolete by a
 /// crash, a reconnect or a new phase, respectively. A `Deadline` with `widen` occurs at half of a phase's timeout, and
-/// only allows one more concurrent upload.
+/// allows one more concurrent upload instead of ending the phase.
 pub enum Event {
     ToNode { node: NodeIndex, connection: u32, frame: Frame },
     ToAggregator { node: NodeIndex, connection: u32, frame: Frame },

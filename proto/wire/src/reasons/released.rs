@@ -7,7 +7,7 @@
 //! A job's *step* is its progress message. The less obvious literals mean:
 //!
 //! - "every agency is there": all agencies are connected, but no job slot is free.
-//! - "not yet": the agencies that follow have deferred the job.
+//! - "not yet": the agencies listed after this prefix have deferred the job.
 //! - "stands still": the job is stalled because the aggregator cannot write its state.
 //! - "technical problem there": the agency has a technical problem. This text replaces the refusal code.
 //! - "this job has ended here before": the job has already ended at this node.

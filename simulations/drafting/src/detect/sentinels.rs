@@ -97,7 +97,8 @@ impl Measurements {
         self.sorted.iter().sum::<f64>() / self.sorted.len().max(1) as f64
     }
 
-    /// Whether the sentinels are so far out that they cannot be top-coded values, such as an income of "99999 or more".
+    /// Whether there are sentinels and each lies below `min` or far above `max`, so that they cannot be top-coded
+    /// values, such as an income of "99999 or more".
     pub fn has_remote_sentinels(&self) -> bool {
         let margin = FEATURE_STRICTNESS.gap * (self.max - self.min);
         let is_remote =

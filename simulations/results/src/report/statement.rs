@@ -82,7 +82,8 @@ fn claim_sections(claims: &Claims) -> Vec<Section> {
 fn release_section(claim: &ReleaseClaim) -> Section {
     let (release, p) = (&claim.release, &claim.release.parameters);
     // The labels' wording is fixed. "charged" is the number of charged releases, and "scale" the number of integer
-    // units per real unit. "sensitivity" (L2) and "noise per node" (sigma) are in integer units.
+    // units per real unit. "sensitivity" (L2) and "noise per node" (sigma) are in integer units. "fallback survivors"
+    // is the smallest number of survivors for which an attempt may be calibrated, with a larger noise share per node.
     let (sampler, distance) = (&claim.sampler.name, claim.sampler.total_variation);
     Section::new(format!("Releases of {}", claim.name())).facts([
         ("charged", claim.count.to_string()),

@@ -107,7 +107,7 @@ fn read(dir: &Path, verdict: &mut Verdict) -> Result<BTreeMap<String, Vec<u8>>, 
         } else {
             verdict
                 .findings
-                .push(format!("{name}: added: a release must not contain folders or links"));
+                .push(format!("{name}: added after signing: a release must not contain folders or links"));
         }
     }
     Ok(files)

@@ -26,7 +26,7 @@ pub struct Sweep {
 pub struct SweepRow {
     /// The target epsilon.
     pub epsilon: f64,
-    /// Rounds.
+    /// The number of training rounds.
     pub rounds: u32,
     /// The noise multiplier that meets the target; absent if none does.
     pub noise_multiplier: Option<f64>,

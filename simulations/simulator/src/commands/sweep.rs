@@ -83,7 +83,7 @@ fn submit(args: &SweepArgs) -> Result<()> {
     match submitted.jobs {
         Some([array_job, summary_job]) => {
             println!(
-                "submitted  job {array_job} in {tasks} tasks; job {summary_job} writes the tables"
+                "submitted  job {array_job} in {tasks} tasks; job {summary_job} writes the result tables"
             );
         }
         None => println!("{tasks} tasks\n{}", submitted.commands.join("\n")),

@@ -117,7 +117,7 @@ fn render_script(sweep: &Submission<'_>, program: &Path) -> Result<String, Simul
     ${{SLURM_ARRAY_TASK_ID:+--task "$SLURM_ARRAY_TASK_ID/{tasks}"}}
 code=$?
 
-# Requeue a killed task (out of memory, for example); finished cells are cached. Cells that fail by themselves would fail again.
+# Requeue a killed task (out of memory, for example); finished cells are cached. A task that exits with an error is not requeued, because it would fail again.
 if [ "$code" -gt 128 ] && [ "${{SLURM_RESTART_COUNT:-0}}" -lt {MAX_RESTARTS} ]; then
     task="${{SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID}}${{SLURM_ARRAY_TASK_ID:+_$SLURM_ARRAY_TASK_ID}}"
     # Wait until the requeue terminates this script.

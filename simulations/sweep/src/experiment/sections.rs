@@ -71,7 +71,8 @@ pub fn apply_overrides(mut scenario: Table, overrides: Table, listed: &[String])
     scenario
 }
 
-/// Returns the scenario for baselines: all agencies of `base`, without partial participation, attacks or defence.
+/// Returns the scenario for baselines: `scenario` without its participation, attacks, defence and protocol settings,
+/// and with the agencies of `base`, which is the scenario before any `[[vary]]` value was applied.
 pub fn baseline_scenario(mut scenario: Table, base: &Table) -> Table {
     for name in ["agencies", "participation", "attacks", "defence", "protocol"] {
         scenario.remove(name);

@@ -1,6 +1,6 @@
 //! A wrapper for Hugging Face's `tokenizer.json` that encodes text and resolves special tokens.
 //!
-//! Its behaviour depends only on the file and the specification.
+//! The wrapper's behaviour depends only on that file and the job's settings.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,7 +22,7 @@ const MASK_TOKEN_NAMES: [&str; 3] = ["[MASK]", "<mask>", "<|mask|>"];
 /// Conventional names of the end-of-text token.
 const END_TOKEN_NAMES: [&str; 5] = ["[SEP]", "</s>", "<|endoftext|>", "<|end_of_text|>", "<eos>"];
 
-/// The way in which texts become rows.
+/// How texts are arranged into rows of tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TextLayout {
     /// A labelled text is one row, truncated to the context length and enclosed in the special tokens.
@@ -164,8 +164,8 @@ impl TokenizerFile {
         self.mask
     }
 
-    /// Returns the special tokens that the tokenizer adds before and after a text. They are loaded only for jobs with
-    /// masking, answers or conversations, and are otherwise empty.
+    /// Returns the special tokens that the tokenizer adds before and after a text. They are loaded only for jobs that
+    /// use masked language modelling, prompts with answers, or conversations, and are otherwise empty.
     pub(crate) fn frame_tokens(&self) -> [&[u32]; 2] {
         let [before, after] = &self.frame;
         [before, after]

@@ -25,9 +25,10 @@ pub(super) enum Class {
     Comma,
     /// A number with a decimal comma whose decimals are all zero: `50,0`.
     CommaZero,
-    /// `1.234`, which is 1.234 by default and 1234 if the decimal mark is a comma.
+    /// `1.234`, which is 1.234 if no decimal mark is specified, and 1234 if the decimal mark is a comma.
     AmbiguousPoint,
-    /// `1,234`, which is invalid by default, 1234 if the decimal mark is a point, and 1.234 if it is a comma.
+    /// `1,234`, which is invalid if no decimal mark is specified, 1234 if the decimal mark is a point, and 1.234 if it
+    /// is a comma.
     AmbiguousComma,
     /// A date that can be read without specifying a date format: `2024-01-31`.
     StandardDate,

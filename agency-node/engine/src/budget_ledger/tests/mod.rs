@@ -33,7 +33,7 @@ pub(super) fn gaussian(noise_multiplier: f64) -> RdpCurve {
     tributary_dp::subsampled_gaussian(1.0, noise_multiplier).unwrap()
 }
 
-/// Returns the terms of an account that predates Gaussian accounting.
+/// Returns a budget limit with Rényi accounting, as in accounts that predate Gaussian accounting.
 pub(super) fn renyi_limit(epsilon: f64) -> BudgetLimit {
     // A thousandth of delta is reserved for failures of masking, the noise sampler and cryptography; the rest is
     // available for the noise.

@@ -164,10 +164,10 @@ fn evaluation_that_runs_in_both_copies_is_charged_twice() {
     assert!(charged >= 2.0 * release_rdp, "charged {charged}, but one release costs {release_rdp}");
 }
 
-/// The copy's total charge falls if the refund for one job exceeds the charges of the next job. The original ledger
-/// must still absorb that next job's delta terms.
+/// The copy's committed (charged or reserved) cost falls if one job ends with more of its reservation unused than the
+/// next job reserves. The original ledger must still absorb that next job's delta terms.
 #[test]
-fn delta_is_absorbed_also_where_less_was_charged_than_before() {
+fn delta_is_absorbed_even_if_the_committed_cost_has_fallen() {
     let identity = identity();
     let (mut original, mut entries) = new_ledger(&identity, 8.0);
     let (mut copy, mut other_entries) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());

@@ -85,7 +85,7 @@ impl ColumnCheck<'_> {
         let (card, dataset) = (self.card.as_ref().ok()?.as_ref(), &self.spec.dataset);
         let reason = match card {
             Some(_) => format!("which the card of {dataset} does not show"),
-            None => format!("and {dataset} has no card that shows it"),
+            None => format!("but the dataset {dataset} has no card"),
         };
         describe_reads(&unshown_columns(self.policy, self.spec, card).not_on_card, &reason)
     }

@@ -368,8 +368,8 @@ impl Engine {
             return Err(Refusal::new(RefusalCode::UnknownDataset, text).into());
         }
         if let Some(origin) = origin {
-            // The final state of the job to continue from is transferred too, including the sums of all its
-            // evaluations, so its size is checked.
+            // The earlier job's final state is transferred too, including the sums of all its evaluations, so its size
+            // is checked.
             let checked = self.setup.policy.check_size(origin.job());
             checked.map_err(|Refusal { code, text, .. }| {
                 Refusal::new(code, format!("the job to continue from: {text}"))

@@ -97,7 +97,8 @@ impl NoisePool {
             .filter(|cached| cached.seed == *seed && cached.dataset_version == dataset_version)
     }
 
-    /// Drops the cached vector once its round is completed.
+    /// Drops the cached vector once its round is completed. `completed` is the number of completed rounds, and
+    /// therefore the index of the current round.
     fn drop_stale_vector(&mut self, completed: u32) {
         _ = self.cached.take_if(|cached| cached.round != completed);
     }

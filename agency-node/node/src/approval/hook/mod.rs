@@ -35,7 +35,7 @@ const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// new policy or dataset card can remove that need, by authorising a request or excluding a study.
 pub fn approval_needs(outputs: &[Output]) -> Vec<(String, bool)> {
     let needs_steward = |answer: &JobDecision| match answer {
-        // No decision is possible while the dataset is unreadable or the model is missing.
+        // A steward cannot decide while the dataset is unreadable or the base model is missing.
         JobDecision::Refused { code: RefusalCode::NotApproved, detail, .. } => {
             !detail.is_some_and(RefusalDetail::replaces_code)
         }

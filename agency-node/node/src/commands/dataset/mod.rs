@@ -62,8 +62,10 @@ pub enum Dataset {
     },
     /// Replace the mapping of a registered dataset. Its budget and terms stay as they are.
     ///
-    /// The new mapping must fit the file; otherwise the old one stays. The daemon may keep running: a new mapping
-    /// affects a job in progress in the same way as a change to the dataset's file.
+    /// The new mapping must fit the file; otherwise the old one stays. The daemon may keep running. A job in progress
+    /// keeps its records in memory, so it sees the new mapping only after the node restarts. As after a change to the
+    /// dataset's file, the job may then need a new approval, and a job with differential privacy and an evaluation ends
+    /// at this node if its records have changed.
     Map {
         #[command(flatten)]
         dataset: DatasetArgs,

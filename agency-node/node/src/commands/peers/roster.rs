@@ -229,7 +229,7 @@ mod tests {
         let replaced = check(|roster| roster.members.values_mut().for_each(|key| key[0] ^= 1));
         assert!(replaced.unwrap_err().contains("but this node's key is"));
         let missing = check(|roster| roster.members.retain(|name, _| name.as_str() != "a"));
-        assert!(missing.unwrap_err().contains("does not have a"));
+        assert!(missing.unwrap_err().contains("does not list a"));
         let foreign = check(|roster| roster.aggregator_signing_key = [7; 32]);
         assert!(foreign.unwrap_err().contains("another key for the aggregator"));
     }

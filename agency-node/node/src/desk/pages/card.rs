@@ -257,7 +257,7 @@ fn confirmation_page(outcome: &str, unhidden: &[String], is_retired: bool) -> Pa
         p.lead { (outcome) "." }
         (unhidden_warning(unhidden))
         @if is_retired { p.problem { "The dataset is retired: nobody sees its card until the dataset is reinstated." } }
-        p { "The running daemon informs the aggregator." }
+        p { "The node sends this change to the aggregator while its daemon is running." }
         p { a href="/cards" { "All cards" } }
     };
     PageContent::new("Done", main)

@@ -21,7 +21,7 @@ const MAX_WAITING: usize = 8;
 pub enum Purpose {
     /// A new passkey.
     Creation,
-    /// Unlocks the checks of jobs and dataset cards against the agency's data, for the rest of the session.
+    /// Lets the steward check jobs and dataset cards against the agency's data for the rest of the session.
     Unlock {
         /// The page to return to.
         next: String,

@@ -164,7 +164,7 @@ async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusal_or_dataset_change_after_drafting_blocks_the_approval() {
+async fn refusal_or_dataset_change_before_passkey_confirmation_blocks_the_approval() {
     let (root, dir, job) = node_with_pending_job().await;
     let (study, jane) = (offer(&dir, |_| {}).await, signed_in(&dir, "jane").await);
     let janes_authenticator = register_janes_passkey(&dir, &jane).await;

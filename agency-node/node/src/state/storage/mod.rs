@@ -71,7 +71,7 @@ pub struct Storage {
 pub enum StorageError {
     /// A database error.
     #[error(
-        "state database: {0}; everything that was sent has been recorded. {advice}",
+        "state database: {0}; the node has sent nothing that it did not store first. {advice}",
         advice = advice::advice(.0)
     )]
     Database(sqlx::Error),
@@ -185,7 +185,7 @@ impl Storage {
             let answered = match (epoch.map(u32::try_from), restart.map(u8::try_from)) {
                 (Some(Ok(epoch)), Some(Ok(restart))) => Some((epoch, restart)),
                 (None, None) => None,
-                _ => return Err(StorageError::Corrupt("answered epoch".into())),
+                _ => return Err(StorageError::Corrupt("key epoch number".into())),
             };
             jobs.push(StoredJob {
                 manifest: row.try_get(0)?,

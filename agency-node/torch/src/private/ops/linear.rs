@@ -34,7 +34,7 @@ pub(crate) fn forward(
     })
 }
 
-/// Below this many weights, oneDNN's setup takes longer than the product.
+/// If the weight matrix has fewer elements than this, oneDNN's setup takes longer than the product.
 const MIN_ONEDNN_WEIGHTS: usize = 64 * 64;
 
 /// The batch size at which libtorch dispatches a single-threaded convolution to oneDNN.

@@ -81,7 +81,8 @@ pub(super) async fn run_query(
         }
         let has_removed_agencies = prepared_query.leave_out(&agencies, &why);
         ensure!(has_removed_agencies || is_reused_job, "no answer: {}: {why}", agencies.join(", "));
-        // The remaining agencies may have a stored answer from an earlier run that the same agency refused.
+        // If the same agency refused this query before, the aggregator may already have stored the remaining agencies'
+        // answer.
         if has_removed_agencies && matches!(outcome, WaitOutcome::Refused(_)) {
             reuse = requested_reuse;
         }

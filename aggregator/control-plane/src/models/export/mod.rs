@@ -18,8 +18,8 @@ use crate::models::{lineage, predecessor};
 use crate::unix_now;
 
 /// Collects a job's evidence: `manifest.json`, `rounds.jsonl` and `sums/NNNN.bin`. Where they exist, it adds the source
-/// statements in `sources.jsonl`, later dataset withdrawals in `withdrawals.jsonl`, and the predecessor's state in
-/// `start/`.
+/// statements in `sources.jsonl`, later dataset withdrawals in `withdrawals.jsonl`, and the state of the job that this
+/// one continues in `start/`.
 ///
 /// # Errors
 /// If the job has no manifest yet or is archived, or from the store.

@@ -27,8 +27,8 @@ use crate::view::View;
 static COMPUTATION_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// Loads a job's fairness results and any waiver of its fairness gate, or returns `None` if the job has no fairness
-/// evaluation. The model state may be gigabytes, so it is read only for small models whose attribution (each agency's
-/// estimated influence on the gap between groups) needs the clip norm.
+/// evaluation. The model state may be gigabytes, so it is read only for models without hidden layers whose attribution
+/// (each agency's estimated influence on the gap between groups) needs the clip norm.
 ///
 /// # Errors
 /// From the store.
@@ -62,7 +62,7 @@ async fn clip_factor(store: &Store, id: &str, plan: &Plan) -> Result<Option<f64>
 /// and while an unfinished job has not run its fairness evaluation yet.
 ///
 /// # Errors
-/// If what is stored cannot be read, or from the store.
+/// If the stored job cannot be read, or the store fails.
 pub async fn results_visible_to(
     store: &Store,
     job: &StoredJob,

@@ -255,7 +255,7 @@ async fn find_by_hash(view: &View, hash: &[u8; 32]) -> Result<StoredJob, Operati
     let has_hash = |job: &StoredJob| job_names::hash_of(job).as_ref() == Some(&hash);
     let unknown = || {
         OperationError::Unknown(format!(
-            "no job with the hash {hash}: it ran at another aggregator"
+            "no job with the hash {hash}: it may have run at another aggregator"
         ))
     };
     view.jobs().await?.into_iter().find(has_hash).ok_or_else(unknown)

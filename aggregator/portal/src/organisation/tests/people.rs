@@ -107,7 +107,7 @@ async fn roles_follow_the_groups_and_a_revocation_holds_in_all() {
 }
 
 #[tokio::test]
-async fn link_session_expires_with_its_certificate_and_cannot_approve_another() {
+async fn link_session_expires_with_its_certificate_and_cannot_approve_a_new_certificate() {
     let fixture = SignInFixture::start(WITH_SECRET).await;
     let ada = fixture.sign_in("", json!({})).await;
     let certificate = NewCertificate {

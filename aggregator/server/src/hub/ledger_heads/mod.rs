@@ -75,7 +75,8 @@ impl Hub {
     }
 
     /// Records the head reported in the agency's current session. The reported head replaces the known head even if it
-    /// has fewer entries, because the agency has accepted the shorter ledger.
+    /// has fewer entries, because a node with a shorter ledger reports its head only after its operator has resolved
+    /// the mismatch, for example with `budget recover --accept-head`.
     pub(super) fn record_ledger_head(&mut self, agency: &str, head: LedgerMark) {
         self.ledgers.head_sent_at.remove(agency);
         if self.ledgers.known.insert(agency.to_owned(), head) != Some(head) {

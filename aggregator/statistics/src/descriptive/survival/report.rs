@@ -62,7 +62,7 @@ pub(crate) fn report(survival: &Survival, outcome: &Outcome) -> Result<Report> {
         .paragraphs(describe_counts(survival.weight.as_deref(), context));
     let over_time = Section::new("Survival over time")
         .table(estimates.time_table())
-        .paragraph(format!("Intervals are pointwise and cover {coverage}."))
+        .paragraph(format!("Confidence intervals are pointwise and cover {coverage}."))
         .paragraph(if context.is_exact {
             ""
         } else {

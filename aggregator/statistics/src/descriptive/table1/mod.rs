@@ -124,7 +124,7 @@ impl Request for Table1Args {
         for name in self.categorical.iter().chain(self.clip.iter().map(|clip| &clip.column)) {
             ensure!(
                 names.contains(name) || self.by.contains(name),
-                "--categorical or --clip names {name}; add it to --columns"
+                "--categorical or --clip refers to {name}, which is not summarised: add it to --columns"
             );
         }
         Ok(Analysis::Summary(Summary { groups, characteristics, weight: self.weight.clone() }))

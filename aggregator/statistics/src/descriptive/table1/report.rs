@@ -226,7 +226,8 @@ fn format_balance(block: &CharacteristicBlock) -> String {
         .map_or(WITHHELD.to_owned(), |sum| format_fixed(sum / block.differences.len() as f64, 3))
 }
 
-/// Returns the footnotes.
+/// Returns the footnotes. "The SMD compares the second level" means that it compares the groups' proportions of records
+/// at that level.
 fn notes(summary: &Summary, context: &Context, statistics: &Table1Statistics) -> Vec<String> {
     let mut notes = Vec::new();
     if summary

@@ -79,7 +79,7 @@ async fn an_empty_omitted_or_outdated_store_is_refused_and_a_moved_one_is_not() 
 }
 
 #[tokio::test]
-async fn a_state_from_before_markers_adopts_only_a_store_with_its_objects() {
+async fn database_that_predates_marker_files_accepts_only_a_store_with_its_objects() {
     on_sqlite_and_postgres(async |base_store| {
         let dir = tempfile::tempdir().unwrap();
         let bound_store = with_two_sums(&base_store, dir.path()).await;

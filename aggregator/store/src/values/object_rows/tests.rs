@@ -27,7 +27,7 @@ fn object_path(store: &Store, bytes: &[u8]) -> PathBuf {
     PathBuf::from(store.objects_location().unwrap()).join(hex::encode(object_name(bytes)))
 }
 
-/// Backdates the marks by just over a day. A mark records since when no database row has referred to an object.
+/// Backdates the marks by just over a day. A mark records when an object was first found to be unreferenced.
 async fn age_marks_by_one_day(store: &Store) {
     let age_marks = query("UPDATE unnamed_object SET since = since - 86400001");
     age_marks.execute(&store.pool).await.unwrap();

@@ -41,8 +41,9 @@ impl Tail {
             bins[*bin] > VISIBLE_COUNT * noise && bins[bin - 1] > 2.0 * noise
         })?;
         let min_units = FITTED_UNITS + FITTED_UNITS_PER_NOISE * noise;
-        // The fitted range is extended to smaller norms until it has enough units or reaches a peak, such as that of
-        // the units with a rare event, because counts in a tail decrease as the norm grows.
+        // Extend the fitted range to smaller norms until it has enough units or reaches a peak of the histogram. Counts
+        // in a tail decrease as the norm grows, so the tail cannot start before a peak. For example, the units with a
+        // rare event form such a peak.
         let is_first = |bin: &usize| {
             bins[*bin..=last].iter().sum::<f64>() >= min_units
                 || bins[bin - 1] < bins[*bin] - VISIBLE_COUNT * noise

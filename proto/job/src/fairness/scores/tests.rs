@@ -220,8 +220,8 @@ fn score_uses_the_clipped_gradient_from_version_8() {
         let influence = Influence { direction: vec![0.0, 0.0, 0.0, 2.0], max_score: 10.0 };
         let scores =
             Scores { influence: Some(influence), ..Scores::from_job(&job, &state).unwrap() };
-        // With a 1 appended for the bias, `x` has norm 2, so that 1 is normalised to 0.5. The gradient has norm 1.6 for
-        // a negative label and 0.4 for a positive one.
+        // With a 1 appended for the bias, `x` has norm 2, so the normalised bias input is 0.5. The gradient has norm
+        // 1.6 for a negative label and 0.4 for a positive one.
         let found = [false, true].map(|label| scores.score(&x, 0.8, label));
         let expected = [clipped, -0.2];
         let is_close =

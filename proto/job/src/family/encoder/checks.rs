@@ -56,7 +56,7 @@ impl Encoder {
         if self.pairs != text.pair.is_some() {
             return refuse(
                 "model.pairs",
-                "requires data.text.pair, which names the column with the second text of each pair",
+                "must be true if and only if data.text.pair names the column with the second text of each pair",
             );
         }
         match (data.is_language_model(), self.masking) {

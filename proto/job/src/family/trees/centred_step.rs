@@ -25,11 +25,12 @@ struct Tuning {
     /// `signal_to_noise / full_signal`.
     full_signal: f64,
     /// Maximum product of step size and curvature. With a momentum of 0.8, descent diverges once this product exceeds
-    /// 18 divided by the largest eigenvalue of the features' second-moment matrix. Centring keeps that eigenvalue well
-    /// below 1.
+    /// 18 divided by the largest eigenvalue of the second-moment matrix of the centred split indicators. Centring keeps
+    /// that eigenvalue well below 1.
     max_step: f64,
     /// The gradient magnitude at which a contribution reaches the clip norm. It is below 1 only if calibration rounds
-    /// later remove the clipping bias. At 1, only records with unusual features are clipped.
+    /// later remove the clipping bias. At 1, a record with a gradient of at most 1 is clipped only if its centred split
+    /// indicators have an above-average norm, as when it takes rare branches.
     gradient_scale: f32,
 }
 
@@ -58,7 +59,7 @@ impl ForestGrower {
             .copy_from_slice(&[self.tuning().gradient_scale, pair_weight]);
     }
 
-    /// Returns the index and the leaf values of each candidate tree, and updates the per-feature statistics.
+    /// Returns the index and the leaf values of each candidate tree, and updates the per-column statistics.
     pub(super) fn step_centred(
         &self,
         parameters: &mut [f32],

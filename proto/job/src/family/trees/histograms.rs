@@ -37,7 +37,9 @@ pub struct Query {
     /// Position of the column.
     pub column: usize,
     /// The ascending lower limit of every bucket but the first: a bin index for a numeric column, or a category's rank
-    /// by outcome for a categorical one. Bins are a column's fine subdivision; a bucket merges bins.
+    /// by outcome for a categorical one. Bins are a column's fine subdivision; a bucket merges bins. Categories are
+    /// ranked by the share of their records that have the second of two outcomes or, with more outcomes, by the first
+    /// principal component of the outcomes' shares.
     pub(super) thresholds: Vec<u32>,
 }
 

@@ -34,7 +34,8 @@ impl Trees {
         (bins(0) - 1).div_ceil(self.bins_per_count()) + 1
     }
 
-    /// Returns a record's weight in a column's counts, relative to its weight of 1 in the label's total.
+    /// Returns the amount that a record adds to its bin's count in each column. For comparison, the record adds 1 to
+    /// the total count of its label outcome.
     #[must_use]
     pub fn column_weight(&self, outcomes: Outcomes) -> f64 {
         if self.method != Method::Centred {
@@ -64,8 +65,9 @@ pub(super) fn store_estimates(
         let reference = if shape.outputs() == 1 { totals[0] } else { records };
         let intercepts = parameters[shape.intercepts()].iter_mut().rev().zip(totals.iter().rev());
         intercepts.for_each(|(intercept, total)| *intercept = ln_ratio(*total, reference) as f32);
-        // The curvature that corresponds to the nodes' normalised gradients (`Target::normalised_gradient`), for the
-        // class where it is largest.
+        // For a class with the share `p`, the curvature (second derivative) of the loss is `p (1 - p)`. Divide it by
+        // `max(p, 1 - p)`, as the agencies do with binary gradients (`Target::normalised_gradient`). This gives
+        // `min(p, 1 - p)`; use the largest value over the classes.
         curvature = shares.iter().map(|share| share.min(1.0 - share)).fold(0.0, f64::max);
     }
     parameters[shape.curvature()] = curvature as f32;

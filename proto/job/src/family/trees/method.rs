@@ -68,9 +68,9 @@ impl SumKind {
         if self.is_newton() { 7 } else { 5 }
     }
 
-    /// Returns the loss curvature for a numeric or event label, which equals the gradient at a residual of one standard
-    /// deviation or one event. The curvature is 1/4 for Newton steps. Otherwise it is 1, because nodes scale their
-    /// gradients up (`Target::bounded`).
+    /// Returns the factor by which nodes multiply a residual (in standard deviations for a numeric label, or in events)
+    /// to get its gradient. The loss's second derivative has the same factor. It is 1/4 for Newton steps, and otherwise
+    /// 1 (`Target::bounded`).
     pub(super) fn unit_curvature(self) -> f32 {
         if self.is_newton() { 0.25 } else { 1.0 }
     }

@@ -222,7 +222,7 @@ impl Family for Trees {
         }
     }
 
-    /// Trees support times to an event, whether or not this job predicts them.
+    /// Always true, because the family supports time-to-event targets, even if this job has another kind of target.
     fn is_time_to_event(&self) -> bool {
         true
     }

@@ -1,4 +1,4 @@
-//! Builds a query's answer from the query's sums, added up over all agencies, and their noise level.
+//! Builds a query's answer from its sums over all agencies and the noise level of those sums.
 //!
 //! Small groups are merged because their statistics would be mostly noise; privacy does not depend on this. Intervals
 //! cover noise and rounding, not sampling error, so they refer to the queried records and not to a population. They are

@@ -141,7 +141,8 @@ fn noise_dominated_value_is_suppressed() {
     );
 }
 
-/// Most rows lie exactly at the start of a band, as zeros often do.
+/// Most rows lie in the first band (histogram bin). They could all equal its lower end, as zeros often do, so the
+/// median's interval must cover the whole band.
 #[test]
 fn quantile_interval_covers_its_whole_band() {
     let mut spec = spec();

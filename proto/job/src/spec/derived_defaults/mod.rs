@@ -1,6 +1,6 @@
-//! Derived defaults. Rounds, optimiser, clip norm, sampling rate and measurement noise (the noise multipliers of rounds
-//! that do not train, such as evaluation) that a job file omits ("open" settings) are chosen from epsilon, the declared
-//! records and the model.
+//! Derived defaults. A job file may omit the rounds, optimiser, clip norm, sampling rate and measurement noise (the
+//! noise multipliers of rounds that do not train, such as evaluation). Omitted settings, called *open*, are chosen from
+//! epsilon, the declared records and the model.
 //!
 //! A file is read before the record counts are known. Until [`JobSpec::resolve_defaults`], the job holds the values for
 //! [`PLACEHOLDER_RECORDS`], so every setting always has a value. Manifests and older nodes see only explicit values.

@@ -64,11 +64,11 @@ impl LabelSpec {
         for (value, weight) in &self.class_weights {
             let value = value.trim();
             if !classes.contains(&value) {
-                let unlisted_hint = "; every other value has weight 1";
+                let unlisted_hint = "; without `negative`, the negative class always has weight 1";
                 let one_versus_rest =
                     matches!(self.values, LabelValues::Binary { negative: None, .. });
                 let listed = if classes.len() > 8 {
-                    "the classes".to_owned()
+                    "which are listed in `classes`".to_owned()
                 } else {
                     format!("{classes:?}")
                 };
@@ -117,7 +117,7 @@ mod tests {
                 &[("si", 2.0)][..],
                 "\"si\" is not among the label's values, [\"yes\", \"no\"]",
             ),
-            (one_versus_rest, &[("no", 2.0)], "every other value has weight 1"),
+            (one_versus_rest, &[("no", 2.0)], "the negative class always has weight 1"),
             (binary.clone(), &[("yes", 0.0)], "above 0"),
             (binary.clone(), &[("yes", f64::NAN)], "above 0"),
             (binary, &[("yes", 1e5)], "10,000 times"),

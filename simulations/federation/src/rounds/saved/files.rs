@@ -113,7 +113,7 @@ pub fn try_lock_folder(folder: &Path) -> Result<Option<File>, SimulationError> {
 pub fn reset_folder(folder: &Path, lock: &mut File, key: &str) -> std::io::Result<()> {
     // The file may not exist.
     drop(fs::remove_file(folder.join(JOB_LOG_FILE)));
-    // No client state file is for `usize::MAX` rounds, so this removes all of them.
+    // No client state file has the round count `usize::MAX`, so this removes all such files.
     client_state::remove_stale(folder, usize::MAX);
     lock.set_len(0)?;
     lock.write_all(key.as_bytes())?;

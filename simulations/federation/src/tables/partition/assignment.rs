@@ -1,7 +1,7 @@
 //! Assigns rows to agencies.
 //!
-//! This module works on row indices and does no I/O. Test rows are drawn from the seed first, so all partitions of a
-//! table with one seed are evaluated on the same records.
+//! This module works on row indices and does no I/O. Test rows are drawn with the seed before any row is assigned to an
+//! agency, so all partitions of a table with one seed are evaluated on the same records.
 //!
 //! A *unit* is assigned as a whole: a single row, or a person with all of their rows. A row's *partition key* is its
 //! label or its value in the partition column.

@@ -215,7 +215,7 @@ impl PartitionSection {
 
 impl Partition {
     /// Writes `<agency>/train.csv` and `test.csv` into `root`. In a partition by column, `on_note` receives a message
-    /// that lists the column's values that differ from the name of the agency to which they were assigned.
+    /// that lists each value of the column that was assigned to an agency with a different name.
     ///
     /// # Errors
     /// If the table cannot be read or is too small for the number of agencies. The message gives the remedy.

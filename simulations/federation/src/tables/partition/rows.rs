@@ -78,7 +78,8 @@ impl Rows {
         found
     }
 
-    /// Describes the keys that were assigned to an agency of another name. `assignment` holds each row's agency.
+    /// Lists, for each agency, the keys of its rows that differ from the agency's name. `assignment` holds each row's
+    /// agency.
     pub(super) fn describe_mismatches(
         &self,
         assignment: &[u32],

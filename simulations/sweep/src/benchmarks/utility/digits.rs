@@ -1,5 +1,5 @@
-//! Handwritten digits by writer: the MNIST test set with the writers of QMNIST (Yadav and Bottou 2019, "Cold Case: The
-//! Lost MNIST Digits"), partitioned among ten agencies. Every fifth digit of a writer is held out.
+//! Handwritten digits by writer: the MNIST test set with the writer IDs from QMNIST (Yadav and Bottou 2019, "Cold Case:
+//! The Lost MNIST Digits"), partitioned among ten agencies. Every fifth digit of a writer is held out.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;

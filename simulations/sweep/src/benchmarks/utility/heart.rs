@@ -15,7 +15,8 @@ const HOSPITALS: [&str; 4] = ["cleveland", "hungarian", "switzerland", "va"];
 /// derived from the last, the diagnosis (0 to 4).
 const COLUMNS: &str = "age,sex,cp,trestbps,chol,fbs,restecg,thalach,exang,oldpeak,disease";
 
-/// Reads `processed.<hospital>.data` and `flamby_split.csv` (center, 0-based line, train or test).
+/// Reads `processed.<hospital>.data` and `flamby_split.csv` (hospital, 0-based line, train or test). With `validation`,
+/// every fifth training row is held out for evaluation and the test rows are discarded.
 ///
 /// # Errors
 /// A file that is missing or not as expected; the message quotes no data values.

@@ -173,7 +173,7 @@ pub fn tables(
 /// Runs the benchmark. Returns the table of results, and the targets that could be evaluated.
 ///
 /// # Errors
-/// Raw files that are missing or damaged, or cells that failed.
+/// If raw files are missing or damaged, or if a run of a sweep fails.
 pub fn run(
     options: &Options,
     trainer: TrainerKind,

@@ -2,9 +2,10 @@
 //! registered. A *text* is a quoted cell, and a *mark* is a quotation mark.
 //!
 //! A line that opens a text, k lines that look like rows, and a line that closes the text are either one row or k + 2
-//! rows; the bytes alone are ambiguous. RFC 4180 reads them as one row, so no valid row ever changes how another is
-//! read. However, a pair of stray marks then absorbs the rows between them, so a file with a stray closing mark can be
-//! registered only with an explicit `quoting` setting.
+//! rows; the bytes alone are ambiguous. By default the reader follows RFC 4180 and treats them as one row. A valid row
+//! closes every text that it opens, so adding or removing it never changes how other rows are parsed. However, a pair
+//! of stray marks then absorbs the rows between them, so a file with a stray closing mark can be registered only with
+//! an explicit `quoting` setting.
 
 use memchr::{memchr_iter, memmem};
 use schemars::JsonSchema;

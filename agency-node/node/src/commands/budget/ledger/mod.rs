@@ -306,7 +306,7 @@ async fn is_halted(storage: &Storage) -> anyhow::Result<bool> {
     Ok(storage.halt().await?.is_some_and(|halt| halt.why.is_some()))
 }
 
-/// Accepts the ledger as up to date although its head file is lost, or the aggregator reports a longer ledger.
+/// Accepts the ledger as up to date even though its head file is lost or the aggregator reports a longer ledger.
 pub(crate) async fn accept_head(dir: &DataDir, head: &str) -> anyhow::Result<()> {
     let storage = dir.storage_unchecked().await?;
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;

@@ -28,7 +28,7 @@ const STICKY_VARIABLES: [&str; 4] = ["PGOPTIONS", "PGSSLROOTCERT", "PGSSLCERT", 
 /// the registered configuration file. The variables are restored for child processes.
 ///
 /// Call this first, while the program has only one thread.
-#[expect(unsafe_code, reason = "sqlx reads the environment, and has no other way to make settings")]
+#[expect(unsafe_code, reason = "sqlx cannot create options without reading the environment")]
 pub fn ignore_environment() {
     let saved_variables = STICKY_VARIABLES.map(|name| (name, std::env::var_os(name)));
     let saved_variables =

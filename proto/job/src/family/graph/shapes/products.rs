@@ -42,7 +42,7 @@ pub(super) fn norm(step: &Norm, scope: &Scope<'_>) -> ShapeResult {
         }
         (NormOver::Group, None) => {
             return Err(
-                "`groups` is missing: one group per channel gives an instance norm".to_owned()
+                "`groups` is missing: set it (to the channel count for an instance norm)".to_owned()
             );
         }
         (NormOver::Layer | NormOver::Rms, Some(_)) => {

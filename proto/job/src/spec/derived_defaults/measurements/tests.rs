@@ -139,7 +139,7 @@ fn fixed_defaults_apply_to_manifests_and_to_jobs_without_a_target_epsilon() {
 }
 
 #[test]
-fn evaluations_leave_most_to_training_under_older_versions() {
+fn evaluations_leave_most_of_the_budget_to_training_under_older_versions() {
     let mut job = job(0.5, EVALUATION_EVERY_ROUND);
     job.assume_sequential_composition();
     let job = job.with_resolved_defaults(&[1000; 5]);
