@@ -250,7 +250,7 @@ fn record_device(data_dir: &Path, families: &str, status: &TrainerStatus) {
     let _ = std::fs::write(file, runtime_text + &families);
 }
 
-/// Returns the trainer program's last recorded device, if it has ever run.
+/// Returns the trainer's last recorded device, sandbox and model families, if there is a record.
 pub fn recorded_device(data_dir: &Path) -> Option<String> {
     std::fs::read_to_string(data_dir.join(TRAINER_INFO_FILE)).ok()
 }

@@ -73,7 +73,7 @@ impl<N: Network> TrainerCore<N> {
         self.network.cache()
     }
 
-    /// Runs `forward` as a forward pass without gradients, and passes it the device on which to create its tensors.
+    /// Runs `forward` without gradients, and passes it the device on which to create its tensors.
     pub(crate) fn infer<T>(
         &self,
         forward: impl FnOnce(&N, &mut Tape<'_>, Device) -> Result<T, PerSampleError>,

@@ -211,9 +211,10 @@ pub trait Trainer: Send {
         Err(TrainerError::Unsupported { trainer: self.name(), what })
     }
 
-    /// As [`Trainer::window_losses`], for pooled data. Up to [`WINDOW_BATCH_SIZE`] adjacent windows may be batched,
-    /// which is fastest when their lengths are similar. The last bits of a window's losses then depend on the other
-    /// windows, so nothing derived from these losses may leave an agency.
+    /// As [`Trainer::window_losses`], for evaluations that need no privacy guarantee, such as those of a simulation. Up
+    /// to [`WINDOW_BATCH_SIZE`] adjacent windows may be batched, which is fastest when their lengths are similar. The
+    /// last bits of a window's losses then depend on the other windows, so nothing derived from these losses may leave
+    /// an agency.
     ///
     /// # Errors
     /// As [`Trainer::window_losses`].

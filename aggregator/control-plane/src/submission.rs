@@ -126,7 +126,7 @@ pub async fn preview(
     spec.check_person_column(str::to_lowercase).map_err(invalid)?;
     if spec.has_name_of_another_query() {
         return Err(OperationError::Invalid(format!(
-            "name: {} is the name of a query, and identifies its answer: choose another name",
+            "name: {} has the form that is reserved for the generated names of queries: choose another name",
             spec.name
         )));
     }

@@ -1,5 +1,5 @@
-//! Background task that checks whether this process can store rounds, and reports an outage in the database and the
-//! metrics.
+//! Background task that checks whether this process can store rounds, and records any outage in the database. The
+//! metrics also show an outage of the object store.
 //!
 //! It runs independently of the hub (the task that schedules jobs), because an unresponsive object store keeps jobs
 //! waiting for minutes without an error.

@@ -1,8 +1,8 @@
 //! The researcher's side of statistical analyses: it compiles a command's options into an analysis, and turns the
 //! published sums into tables, plots and files.
 //!
-//! The same code serves local files and real federations. It never sees a record, and is independent of jobs, keys and
-//! the network.
+//! The same code serves local files and real federations. It never sees a record, and does not run jobs, handle keys or
+//! use the network.
 
 mod default_report;
 mod descriptive;

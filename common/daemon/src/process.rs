@@ -60,7 +60,8 @@ pub struct StopSignals {
 }
 
 impl StopSignals {
-    /// Starts handling the signals, so that they no longer terminate the process directly.
+    /// Starts handling SIGTERM, so that it no longer terminates the process directly. Ctrl-C is handled once
+    /// [`Self::next`] is first polled.
     ///
     /// # Errors
     /// If the signal handler cannot be installed.

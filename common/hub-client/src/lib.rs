@@ -105,7 +105,7 @@ pub enum HubError {
 
 fn access_advice(has_token: bool) -> &'static str {
     if has_token {
-        "If the model is gated, accept its terms on the hub with the account of your token"
+        "If the model is gated, accept its terms on the hub with the account that owns your token"
     } else {
         "If the model is gated or private, run `hf auth login` or set HF_TOKEN"
     }

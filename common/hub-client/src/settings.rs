@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn the_login_token_is_used_unless_a_variable_names_one() {
+    fn stored_token_is_used_unless_hf_token_is_set() {
         let home = tempfile::tempdir().unwrap();
         let folder = home.path().join(".cache/huggingface");
         std::fs::create_dir_all(&folder).unwrap();

@@ -6,8 +6,8 @@
 //! while a peer can time it.
 //!
 //! A table reads the 32-bit words of the generator lazily: a sample is determined by 128 bits, but the first 32 suffice
-//! unless they equal those of a CDF threshold. A given seed therefore yields the same samples in every run, but the
-//! number of words that a vector consumes depends on the seed.
+//! unless they equal those of a CDF threshold. The number of words that a vector consumes therefore depends on the
+//! seed. A given seed still yields the same samples in every run.
 
 mod cdf;
 mod layout;

@@ -153,7 +153,8 @@ const DISTRIBUTED: &str = "distributed discrete Gaussian: contributions clipped 
     independent discrete Gaussian with parameter sigma_local = z D / sqrt(h); the sum modulo \
     2^lane_bits is unmasked";
 
-/// Describes the noise sampler.
+/// Describes the noise sampler. If sigma exceeds 1024, a sample is `x1 + k x2`, where `x1` and `x2` are drawn from a
+/// narrower table and k is an integer stride.
 pub(super) const SAMPLER: &str = "inverse-CDF table with 128-bit thresholds; above sigma 1024 the sum \
 x1 + k x2 of two draws with 1 + k^2 <= sigma / 2.13";
 
@@ -245,7 +246,8 @@ pub(super) const PLAIN_TRUST: [&str; 3] = [
     "a party that knows all other vectors in a sum can recover the remaining agency's vector",
 ];
 
-/// Cryptographic assumptions.
+/// Cryptographic assumptions. "X25519 or ML-KEM-768" means that key agreement combines both, and is secure as long as
+/// either one is.
 pub(super) const CRYPTOGRAPHY: [&str; 2] = [
     "X25519 or ML-KEM-768, with HKDF-SHA-256, AES-256, Ed25519: joint advantage at most 2^-64 per job",
     "the masking protocol fails against the tolerated colluders with probability at most 2^-40 per job",

@@ -211,7 +211,8 @@ pub fn offer_digest(canonical: &[u8]) -> Digest {
     tributary_secagg::hash("tributary/offer/v1", &[canonical])
 }
 
-/// Returns the digest that the aggregator signs to certify its public release key (PEM).
+/// Returns the digest that the aggregator signs to certify the public key (PEM) that verifies its signed model
+/// releases.
 pub fn release_key_digest(pem: &str) -> Digest {
     tributary_secagg::hash("tributary/release-key/v1", &[pem.as_bytes()])
 }

@@ -56,7 +56,7 @@ impl Operation {
         Self::Attribution,
     ];
 
-    /// The operation that produces a model, for estimates made before a job is written.
+    /// The operation that produces a model. Code that has no job yet, such as a budget estimate, uses this constant.
     pub const MAIN: Self = Self::Training;
 
     const fn properties(self) -> Properties {

@@ -1,5 +1,5 @@
-//! The companion files that Hugging Face libraries need to load a model: the model family's configuration, or the files
-//! of [`peft`].
+//! The companion files that Hugging Face libraries need to load a model: the model family's configuration, or the
+//! adapter files that [`peft`] generates. For trees, the companion file is an XGBoost model.
 
 use std::path::{Path, PathBuf};
 

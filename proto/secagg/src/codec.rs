@@ -100,8 +100,8 @@ impl Writer {
         self.raw(&value.to_le_bytes());
     }
 
-    /// Writes the number of entries of a list. No list is much longer than the roster, so 16 bits always suffice. A
-    /// larger count is written as `u16::MAX`, which every reader rejects.
+    /// Writes the number of entries of a list. No valid list is much longer than the roster, so 16 bits suffice. A
+    /// count that does not fit is written as `u16::MAX`, which every reader rejects.
     pub(crate) fn count(&mut self, count: usize) {
         self.u16(u16::try_from(count).unwrap_or(u16::MAX));
     }

@@ -1,7 +1,7 @@
 //! The byte format: snapshots of every message (a change here breaks running
 //! deployments and needs a new protocol version), and decoding of corrupted input.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests may panic")]
 
 use crate::wire_frames::{MEMBERS, hello_entry, node_messages, server_messages};
 use proptest::prelude::*;
@@ -313,7 +313,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn decoders_survive_noise(mut bytes in proptest::collection::vec(any::<u8>(), 0..600), kind: u8) {
+    fn decoders_survive_random_bytes(mut bytes in proptest::collection::vec(any::<u8>(), 0..600), kind: u8) {
         if bytes.len() > 2 {
             bytes[..2].copy_from_slice(&PROTOCOL_VERSION.to_le_bytes());
             bytes[2] = kind % 0x50;

@@ -42,7 +42,8 @@ pub struct OwnCertificate {
     pub key_pem: Zeroizing<String>,
 }
 
-/// An enrolment failure. The token remains valid unless the aggregator replied.
+/// An enrolment failure. The token is used up if the aggregator accepted the request, even if the reply was lost or
+/// invalid. See [`enrol_with_request`] for retrying after a lost reply.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EnrolError {
     /// The token has expired.

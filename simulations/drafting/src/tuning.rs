@@ -102,7 +102,7 @@ fn choose_texts(
         let names = join_truncated(names.iter().map(|name| format!("{name:?}")), ", ");
         return Err(format!(
             "use --target to name the column of texts, answers or conversations; the columns are {names}. \
-             Conversations are lists of messages in JSON lines, or JSON text in any other format"
+             A conversation is a JSON array of messages; in files other than JSON lines, store that array as text"
         ));
     };
     if let Some(prompt) = prompt {

@@ -115,7 +115,7 @@ fn each_cell_is_trained_once_and_is_independent_of_parallelism() {
 }
 
 #[test]
-fn changing_sites_replaces_cached_results() {
+fn toggling_per_agency_scores_replaces_cached_results() {
     let dir = tempfile::tempdir().unwrap();
     let rows = (0..60).map(|row| format!("{},1,0,{},{}\n", row % 2, row % 3, row % 2));
     let table = format!("x1,x2,x3,x4,y\n{}", rows.collect::<String>());
@@ -310,7 +310,7 @@ fn tables_from_public_files_match_those_of_0_1_0() {
 }
 
 #[test]
-fn small_files_become_tables_and_files_of_another_form_are_refused() {
+fn preparation_converts_valid_raw_files_and_rejects_malformed_ones() {
     let dir = tempfile::tempdir().unwrap();
     let write = |plays: &str, use_cases: &str| {
         let (a, b) = (dir.path().join("tinyshakespeare"), dir.path().join("federal_ai_inventory"));

@@ -50,8 +50,8 @@ const ALLOWED: &[(&str, &str)] = &[
     ("<built-in function getitem>", "a name in PyTorch's graphs"),
     (": test", "the output of the test harness"),
     ("test ", "the output of the test harness"),
-    ("base model", "names the wanted file in a lookup by hash"),
-    ("base model's config.json", "names the wanted file in a lookup by hash"),
+    ("base model", "a label passed to `Assets::find`, which is not a text search"),
+    ("base model's config.json", "a label passed to `Assets::find`, which is not a text search"),
 ];
 
 #[test]

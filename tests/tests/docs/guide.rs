@@ -90,7 +90,7 @@ fn tutorial_runs_from_start_to_finish() {
     let release = chapter(&stdout, "3. Request a study and release a model");
     assert_eq!(release.matches("All checks passed.").count(), 2, "{release}");
 
-    // The fairness attribution ranks first the two agencies whose tables lack women.
+    // The fairness attribution ranks first the two agencies whose tables omit most readmitted women.
     let fairness_chapter = chapter(&stdout, "4. Investigate a fairness gap");
     let (_, agencies) = fairness_chapter.split_once("\n  without  ").unwrap();
     let first = agencies.lines().skip(1).take(2).filter_map(|line| line.split_whitespace().next());

@@ -26,7 +26,7 @@ const DIALOGUE: [(&str, &str); 20] = [
     ("Preset [standard]", ""),
     ("so that their jobs fit [yes]", ""),
     ("Name of the data steward", "jane"),
-    ("create a key here", "jane.key"),
+    ("create on this machine", "jane.key"),
     ("The steward's passphrase", PASSPHRASE),
     ("Repeat the passphrase", PASSPHRASE),
     ("Describe the dataset now", ""),

@@ -138,7 +138,7 @@ fn train_on(
 
 /// This test downloads 350 MB and takes minutes, because the development profile does not optimise the trainer program.
 #[test]
-fn nodes_tune_a_decoder_to_write() {
+fn nodes_tune_a_decoder_to_generate_text() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() || !trainer_is_built() {
         println!("skipped: TRIBUTARY_ALL=1 runs this");
         return;

@@ -31,7 +31,7 @@ impl Changes {
         };
         let (base, commit) = candidates.iter().find_map(merge_base).with_context(|| {
             format!(
-                "git finds no commit that HEAD shares with {}: name the revision to compare with by --base",
+                "git finds no commit that HEAD shares with {}: specify the base revision with --base",
                 candidates.join(" or ")
             )
         })?;

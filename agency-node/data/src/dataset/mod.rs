@@ -53,7 +53,7 @@ pub struct Dataset {
     /// The token windows grouped by source text, for a language model without a person column.
     texts: Option<Persons>,
     category_coverage: Vec<CategoryCoverage>,
-    /// The number of out-of-bounds cells of each feature. If the label is numeric, its count comes last.
+    /// The number of out-of-bounds cells of each feature, followed by that of the label if the label is numeric.
     clamped: Vec<u64>,
     /// The holdout split key of each record. With a person column the keys are computed while reading, and otherwise on
     /// first use, because many jobs have no holdout set.
@@ -92,7 +92,7 @@ impl Dataset {
         self.labels.len()
     }
 
-    /// Returns the record limit for this kind of table. Records beyond it were not read.
+    /// Returns the maximum number of records, or of token windows for a text dataset. Records beyond it were not read.
     pub fn max_records(&self) -> u64 {
         self.max_records
     }
@@ -112,7 +112,8 @@ impl Dataset {
         self.numeric_count
     }
 
-    /// Returns whether records have labels. Without labels, the model learns from the records' own tokens or numbers.
+    /// Returns whether records have labels. Without labels, a text model predicts the next or a masked token, and a
+    /// tabular model predicts some of its features.
     pub fn has_labels(&self) -> bool {
         self.has_labels
     }

@@ -132,7 +132,7 @@ mod tests {
         assert!(matches!(mixed, Kind::Texts { days: Some(_), numbers: None, .. }), "{mixed:?}");
     }
 
-    /// Exports that are sorted by date have their missing values first.
+    /// In a file that is sorted by date, all missing values may come first.
     #[test]
     fn inferred_type_is_independent_of_row_order() {
         let (gaps, days) = ("unknown\n".repeat(1200), "2013-02-10\n".repeat(1300));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn non_canonical_numbers_in_typed_text_are_codes() {
+    fn json_cells_are_codes_if_reading_them_as_numbers_would_merge_values() {
         for (cells, is_code) in [
             (["\"01001\"", "\"1001\""], true),
             (["\"1E2\"", "\"100\""], true),

@@ -207,8 +207,8 @@ fn representative_rows() -> Vec<String> {
     rows
 }
 
-/// In every two-row table, no row changes the sums by more than the L2 sensitivity bound, and some row attains the
-/// bound.
+/// In one-row and two-row tables of representative values, no row changes the sums by more than the L2 sensitivity
+/// bound, and some row attains the bound.
 #[test]
 fn row_level_sensitivity_bound_holds_and_is_tight() {
     let mut spec = query_with_all_measures();

@@ -126,7 +126,8 @@ pub struct Skipped {
     pub malformed_conversations: u64,
     /// The error of the first malformed conversation.
     pub conversation_error: Option<ConversationError>,
-    /// Rows that hold a conversation, in a job that reads plain texts.
+    /// Number of rows that hold a conversation although the job reads plain texts. Their messages are not decoded: the
+    /// cell is treated like any other text cell, and is skipped if it has no text.
     pub unread_conversations: u64,
     /// Number of rows (or token windows) skipped because they exceed the per-person limit.
     pub over_person_limit: u64,

@@ -30,7 +30,7 @@ pub(crate) struct Columns<'a> {
     groups: GroupColumns<'a>,
 }
 
-/// Maximum valid follow-up time, equal to the largest end that a survival model's time interval may have.
+/// Maximum valid follow-up time, equal to the largest allowed end point of a survival model's intervals.
 const MAX_DURATION: f64 = 1e30;
 
 /// A column of numbers.

@@ -16,10 +16,11 @@ pub enum BudgetError {
         "dataset {0} already has a budget; its privacy unit, delta and limit stay as registered"
     )]
     AlreadyRegistered(String),
-    /// The limit would be exceeded.
+    /// The dataset's epsilon limit would be exceeded.
     #[error("{0}")]
     Exhausted(Box<BudgetShortfall>),
-    /// The part of delta that is reserved for terms other than noise would be exceeded.
+    /// The part of delta that is reserved for failures of masking, the noise sampler and cryptography would be
+    /// exceeded.
     #[error(
         "dataset {dataset}: {jobs} jobs have used up the part of delta {delta:e} that is reserved for failures of \
          masking, the noise sampler and cryptography. The delta used per job grows with the epsilon limit, so a lower \

@@ -1,6 +1,6 @@
 //! The attribution round, which estimates the influence of this agency's records on the fairness gap: the difference in
-//! a fairness metric between two groups. It uses the result of the preceding direction round, which measures how that
-//! gap depends on the training data.
+//! mean predicted probability between two groups. It uses the result of the preceding direction round, which measures
+//! how that gap depends on the training data.
 
 use tributary_data::Dataset;
 use tributary_dp::Unit;
@@ -43,7 +43,7 @@ impl Contribution for Attribution {
     fn describe_disclosure(&self, _: &Plan, operation: &OperationPlan) -> String {
         let unit = if operation.unit == Unit::Person { "person" } else { "record" };
         format!(
-            "if the model fails the fairness gate: NUMBERS ABOUT THIS AGENCY ALONE, which the whole federation and \
+            "if the model does not pass the fairness gate: NUMBERS ABOUT THIS AGENCY ALONE, which the whole federation and \
              anyone with the job's evidence see beside its name: its records' influence on the gap between two \
              groups, and its record counts by group and label. Noise limits what they reveal about a single {unit}, \
              and does not hide the agency (up to {} attempts)",

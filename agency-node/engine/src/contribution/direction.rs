@@ -34,7 +34,7 @@ impl Contribution for Direction {
 
     fn describe_disclosure(&self, _: &Plan, operation: &OperationPlan) -> String {
         format!(
-            "if the model fails the fairness gate: one masked vector of {} numbers on how the model's parameters \
+            "if the model does not pass the fairness gate: one masked vector of {} numbers on how the model's parameters \
              affect the gap between two groups (up to {} attempts)",
             operation.vector_len, operation.attempts
         )

@@ -9,7 +9,7 @@ use super::{Engine, Now, Output, StoredJob, UnresumableJob};
 use crate::engine::admission::deferral::Deferral;
 use crate::policy::Refusal;
 
-/// The outcome recorded for a stored, unloaded job whose dataset is withdrawn.
+/// The outcome recorded for a stored job that ends without being loaded, because its dataset is withdrawn.
 const WITHDRAWN_OUTCOME: &str = "its dataset is withdrawn";
 
 impl Engine {

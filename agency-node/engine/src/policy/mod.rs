@@ -286,8 +286,8 @@ impl Policy {
         Ok(policy)
     }
 
-    /// Returns warnings for the operator about settings that block all jobs, trust the aggregator's roster, or let jobs
-    /// run without approval.
+    /// Returns warnings for the operator about settings that leave jobs waiting indefinitely, trust the aggregator's
+    /// roster, or let jobs run without approval.
     pub fn warnings(&self) -> Vec<&'static str> {
         let mut warnings = Vec::new();
         if self.roster == RosterTrust::Aggregator {

@@ -111,9 +111,9 @@ pub fn peak_memory_mib(job: &Job, policy: &Policy) -> u64 {
 }
 
 /// Estimates the single-core seconds of one training round at a node with `declared_records` records. Returns `None`
-/// unless the model is a custom network, because operations are counted only for those. The backward pass costs twice
-/// as much as the forward pass. The outputs of frozen layers are computed when a record is first used and are then
-/// cached, so the estimate is for the first rounds, which are the slowest.
+/// unless the model is a custom network, because operations are counted only for those. The estimate assumes that the
+/// backward pass costs twice as much as the forward pass. The outputs of frozen layers are computed when a record is
+/// first used and are then cached, so the estimate is for the first rounds, which are the slowest.
 pub fn seconds_per_round(job: &Job, declared_records: u64) -> Option<f64> {
     let spec = job.spec();
     let network = spec.model.family().custom_network()?;

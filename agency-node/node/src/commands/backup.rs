@@ -30,7 +30,7 @@ use crate::state::storage::{self, Storage, StorageError};
 use crate::state::{audit, halt};
 
 /// Why jobs end when a backup is restored: the cause that is stored with each job, and the explanation that is printed
-/// for each job. In the audit log, "put back" means restored.
+/// for each job. The restore itself is recorded in the audit log with the outcome "put back".
 const RESTORE_END_REASONS: (&str, &str) =
     ("a backup was restored", "backups do not contain the job's keys");
 

@@ -12,8 +12,8 @@ use crate::state::storage::DatasetRow;
 /// The smallest default declared count.
 const MIN_DEFAULT_RECORDS: u64 = 100;
 
-/// The two leading digits of the default declared counts: 100, 150, 200, 300 and so on. Each count is at most 1.5 times
-/// the previous one, because a count far above the table's row count reduces the precision of all sums and slows
+/// The two leading digits of the default declared counts: 100, 150, 200, 300 and so on. Each default is at most 1.5
+/// times the previous one, because a count far above the table's row count reduces the precision of all sums and slows
 /// training.
 const LEADING_DIGITS: [u64; 7] = [10, 15, 20, 30, 40, 60, 80];
 

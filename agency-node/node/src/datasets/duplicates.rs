@@ -1,7 +1,7 @@
 //! Detects registered files that hold the same records: the same file, a copy, or overlapping rows.
 //!
-//! The results are for the operator and stay at the agency. A file that was edited, sorted by column or exported again
-//! may go undetected, so staff must still know whether two tables contain the same people.
+//! The results are for the operator and stay at the agency. A copy whose cells or columns were changed, by editing or
+//! by a new export, may go undetected, so staff must still know whether two tables contain the same people.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{File, Metadata};

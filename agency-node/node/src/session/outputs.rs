@@ -1,6 +1,6 @@
 //! Processes the engine's outputs in order, persisting before sending.
 //!
-//! All writes that must precede a frame form one transaction, and those that [may wait](Write::is_deferrable) join the
+//! All writes that must precede a frame form one transaction, and writes that [may wait](Write::is_deferrable) join the
 //! next transaction. A round therefore takes two transactions: one for the updated key-epoch secret and the previous
 //! round's deferred writes, and one for the privacy budget charge.
 

@@ -86,7 +86,7 @@ pub enum LedgerHeadError {
     },
     /// A file system error.
     #[error(
-        "state database, the budget ledger's head: {0}; the node has sent nothing that it did not store first. Free disk space or \
+        "cannot access the head file of the budget ledger: {0}; the node has sent nothing that it did not store first. Free disk space or \
          fix the permissions: a running node then resumes automatically"
     )]
     File(#[from] tributary_files::FileError),

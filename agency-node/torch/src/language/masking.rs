@@ -1,4 +1,5 @@
-//! Masks token windows, which gives the encoder's input, the masked positions, and the original tokens.
+//! Masks tokens in windows for masked language modelling, and returns the encoder's input, the masked positions, and
+//! the original tokens.
 //!
 //! A valid window consists of tokens followed by padding. Any other window is invalid (*bad*), and its privacy unit
 //! contributes exact zeros. A window without maskable tokens has zero loss. This module is independent of the network

@@ -225,12 +225,12 @@ impl Parameters {
     /// A parameter's values.
     ///
     /// # Errors
-    /// An id of another network.
+    /// An ID that is out of range, and so belongs to another network.
     pub fn value(&self, id: ParameterId) -> Result<&Tensor, PerSampleError> {
         self.entries.get(id.0).map(|entry| &entry.value).ok_or_else(unknown_parameter)
     }
 
-    /// Whether a parameter is trained; false for an id of another network.
+    /// Whether a parameter is trained; false for an ID that is out of range.
     pub fn is_trainable(&self, id: ParameterId) -> bool {
         self.entries.get(id.0).is_some_and(|entry| entry.trainable)
     }

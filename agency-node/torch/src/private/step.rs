@@ -1,8 +1,7 @@
 //! One training step: the sum of the privacy units' gradients over any number of input rows (training examples), with
 //! or without clipping each gradient.
 //!
-//! Memory use depends on the microbatch size and not on the number of rows. The privacy unit selects one of two
-//! methods.
+//! Memory use depends on the microbatch size and not on the number of rows. The method depends on the privacy unit.
 //!
 //! If **each row is a unit**, one backward pass serves a whole microbatch of fixed shape. A row's gradient must be
 //! bit-identical regardless of its position in the microbatch and of the other rows' values. That is a property of the

@@ -1,7 +1,8 @@
-//! Non-private training on local records, as used by the pooled and single-agency baselines.
+//! Non-private training on local records, for a node's local steps in a federated round, and for the pooled and
+//! single-agency baselines.
 //!
-//! Nothing here clips or adds noise, so its result must not leave an agency. Training is deterministic for a given seed
-//! and trainer.
+//! Nothing here clips or adds noise, so the caller must apply the protection that the job requires before a result
+//! leaves an agency. Training is deterministic for a given seed and trainer.
 
 mod steps;
 
@@ -199,7 +200,7 @@ impl OptimiserState {
 }
 
 /// Shuffles with the Fisher-Yates algorithm. Each index is drawn from `0..n` as `(word * n) >> 64` for a random 64-bit
-/// `word`, with a bias below `n / 2^64`. That suffices for a baseline, but must not be used for privacy.
+/// `word`, with a bias below `n / 2^64`. That suffices for ordering batches, but must not be used for privacy.
 fn shuffle<T>(items: &mut [T], rng: &mut ChaCha20Rng) {
     for i in (1..items.len()).rev() {
         let wide = u128::from(rng.next_u64()) * (i as u128 + 1);

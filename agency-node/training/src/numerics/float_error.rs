@@ -40,8 +40,9 @@ pub fn float_error(max_records: usize) -> f64 {
 /// A, the sum of the records' gradient norms. That error remains bounded because the factor also keeps
 /// `f A <= C / MIN_NORM_FRACTION`. Hence, with m units, `gamma_k * m * C / MIN_NORM_FRACTION` bounds the error of one
 /// sum, and `eta = 2 m gamma_k / MIN_NORM_FRACTION`. Units are packed into microbatches in order, as many as fit, so
-/// any two neighbouring microbatches hold more than [`MICROBATCH`] records, and the same goes for groups of
-/// microbatches that a caller makes: `k = MICROBATCH + 2 ceil(records / MICROBATCH) + 64` roundings suffice.
+/// any two neighbouring microbatches hold more than [`MICROBATCH`] records together. A caller that splits its records
+/// into groups of several microbatches also fills each group with as many units as fit. Therefore
+/// `k = MICROBATCH + 2 ceil(records / MICROBATCH) + 64` roundings suffice.
 ///
 /// The result is 1.3e-4 for a million units of one record each, and 2.7e-6 for ten thousand persons with a hundred
 /// thousand records.

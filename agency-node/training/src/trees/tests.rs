@@ -342,7 +342,7 @@ fn removing_a_unit_changes_the_sum_by_at_most_the_clip_norm() {
 }
 
 #[test]
-fn attribution_features_are_directions_of_the_last_splits() {
+fn attribution_features_are_the_branches_taken_at_the_last_splits() {
     let (job, mut trainer, parameters) = train_four_rounds(JOB, 300);
     let (inputs, spec) = (rows(300).0, job.spec());
     let rows = Rows::new(&inputs, 4).unwrap();

@@ -75,7 +75,7 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
         format!("operations {}", list(&limits.operations)),
     ];
     allowed.extend(limits.exact_analyses.then(|| "analyses without noise".to_owned()));
-    allowed.extend(limits.agency_effects.then(|| "agency effects".to_owned()));
+    allowed.extend(limits.agency_effects.then(|| "regressions with a term per agency".to_owned()));
     allowed
         .extend(limits.project_required.then(|| "only jobs that belong to a project".to_owned()));
     lines.push(("allows", allowed.join("; ")));

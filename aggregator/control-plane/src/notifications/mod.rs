@@ -67,8 +67,9 @@ fn recipient(submitter: &str) -> &str {
     if submitter.strip_prefix("operator/") == Some(LOCAL) { LOCAL } else { submitter }
 }
 
-/// Returns whether a submitter is `local` or a user who still holds their role. Returns false for a revoked user and
-/// for a project, because their submitter names do not parse as a `Member`.
+/// Returns whether a submitter is `local` or a user who still holds their role. Returns false for any other name that
+/// does not parse as a `Member`: the submitter name under which a project's charter is stored, or that of a revoked
+/// user, which revocation changes to a form such as `researcher/eve (revoked 2026-01-02)`.
 async fn has_access(store: &Store, config: &Config, submitter: &str) -> Result<bool, StoreError> {
     let Ok(Member::Person(role, _)) = submitter.parse() else { return Ok(submitter == LOCAL) };
     let Some(account) = store.account_of(submitter).await? else { return Ok(true) };

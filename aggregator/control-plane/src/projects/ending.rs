@@ -17,7 +17,7 @@ pub(super) struct MembershipChange<'a> {
     pub(super) after: &'a [String],
 }
 
-/// The identifiers of the jobs and studies that were ended.
+/// The identifiers of the jobs and studies that were ended. `studies` stays empty when the whole project closes.
 #[derive(Default)]
 pub(super) struct EndedWork {
     pub(super) jobs: Vec<String>,

@@ -266,8 +266,8 @@ impl MergedColumn {
         merge_value_lists(self.value_lists.iter().map(|list| list.iter().map(String::as_str)))
     }
 
-    /// Returns the type that most cards give. Numeric codes count as numbers, unless one of the three guarded match
-    /// arms below returns `Texts`.
+    /// Returns the type that most cards give. Numeric codes count as numbers, unless leading zeros, different codes
+    /// with the same numeric value, or other cards that list text suggest a text column.
     fn majority_type(&self) -> ColumnType {
         let count = |column_type| self.type_counts.get(&column_type).copied().unwrap_or(0);
         let (numbers, texts, days) =

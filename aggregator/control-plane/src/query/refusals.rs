@@ -100,7 +100,7 @@ fn advice(code: RefusalCode) -> &'static str {
             "the terms of its dataset exclude the study's purpose; `aggregator catalogue show` lists the terms"
         }
         RefusalCode::UnknownStudy => {
-            "it has no record of the study, or all queries of the study would cost more than the study allows at that \
+            "it has no record of the study, or this query would take the study over its epsilon limit at that \
              agency; see `aggregator access status`"
         }
         RefusalCode::OutsideProject => OUTSIDE_PROJECT,

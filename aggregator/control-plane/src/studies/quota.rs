@@ -15,8 +15,8 @@ use crate::error::OperationError;
 /// Maximum number of open studies per user. Every agency receives all of them in every session.
 pub(super) const MAX_OPEN_STUDIES: usize = 100;
 
-/// Maximum number of studies that a user may submit per [`SECONDS_PER_DAY`]. It also limits the user's retained closed
-/// studies that no job refers to.
+/// Maximum number of studies that a user may submit within 24 hours. It is also the number of closed studies that are
+/// kept per user, not counting those that a job refers to.
 pub(super) const MAX_STUDIES_PER_DAY: usize = 2 * MAX_OPEN_STUDIES;
 
 /// Checks that a user may submit another study.

@@ -29,8 +29,8 @@ pub(super) struct Member {
     busy_last: Option<String>,
     /// The reason why the agency is excluded from the job, if it is.
     pub(super) excluded: Option<String>,
-    /// The number of attempts for which the agency is suspended because it was late, dropped out or violated the
-    /// protocol in the last attempt.
+    /// The number of attempts (0 or 1) for which the agency is suspended because it was late, dropped out or violated
+    /// the protocol in the last attempt.
     pub(super) suspended_attempts: u8,
     /// The number of protocol violations.
     pub(super) strikes: u8,
@@ -139,7 +139,7 @@ impl Coordinator {
     }
 
     /// Shortens the wait before the next attempt to a tenth of the step timeout once enough agencies are connected,
-    /// because a crashed node would not return anyway.
+    /// because the missing nodes may have crashed, in which case a longer wait would not help.
     fn shorten_rejoin_wait(&mut self, now: Now) {
         if self.cohort().len() < usize::from(self.job.plan().thresholds.u_min) {
             return;

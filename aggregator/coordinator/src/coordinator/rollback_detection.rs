@@ -66,7 +66,7 @@ impl Coordinator {
         Some(format!(
             "this aggregator's state is older than that of its agencies (they have up to {newest} certified rounds, \
              the aggregator has {}): it was restored from a backup that does not hold their newest rounds, and these \
-             rounds cannot be repeated. Agencies that are ahead: {}. Nothing was released twice. The job waits: \
+             rounds cannot be repeated. Agencies that are ahead: {}. No round's sum was released twice. The job waits: \
              restore the newest aggregator.db and start the service again, or, if that file is lost, cancel the job and \
              submit it again",
             self.state.completed,

@@ -25,7 +25,7 @@ const FORMATS: [(&str, &str); 3] = [
 /// Renders the whole dataset card.
 ///
 /// # Errors
-/// For a dataset that is not on offer.
+/// If the dataset is not in the catalogue.
 pub async fn page(
     visitor: Visitor,
     Path((agency, dataset)): Path<(String, String)>,

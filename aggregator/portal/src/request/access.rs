@@ -106,8 +106,8 @@ pub const PAGES: &[Rule] = &[
     ),
     unlisted("/jobs/{job}", Audience::CallersOf(STATUS)),
     unlisted("/jobs/{job}/cancel", Audience::CallersOf(CANCEL)),
-    // Any user who may see jobs can obtain a model card's content. Downloading the release or the model's files needs a
-    // separate permission.
+    // The model page shows the model card, whose content is available to any user who may see jobs. Downloading the
+    // release or the model's files needs a separate permission.
     unlisted("/models/{job}", Audience::CallersOf(STATUS)),
     unlisted("/models/{job}/release.tar", Audience::CallersOf(RELEASE)),
     unlisted("/models/{job}/{*file}", Audience::CallersOf(MODEL)),

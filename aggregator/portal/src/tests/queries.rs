@@ -147,7 +147,7 @@ async fn every_role_sees_the_answers_to_other_users_queries() {
 }
 
 #[tokio::test]
-async fn agencies_with_another_unit_are_named_before_and_beside_the_answer() {
+async fn preview_and_answer_warn_of_mixed_measurement_units() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
     let answer_url = format!("/answers/{}", site.answered_query);

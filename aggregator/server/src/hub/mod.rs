@@ -76,7 +76,7 @@ pub struct Hub {
     jobs_awaiting_end: HashSet<String>,
     /// Agency and job hash of each end-of-job frame that did not fit in a session's queue. Each tick retries them.
     unsent_ends: Vec<(String, [u8; 32])>,
-    /// A deadlock whose jobs have been offered again, to see whether it is real.
+    /// Jobs that seem to wait for each other. They have been offered to the nodes again, to confirm the deadlock.
     suspected_deadlock: Option<jobs::SuspectedDeadlock>,
     /// Cluster state; `None` with SQLite, which has a single process.
     sharing: Option<ownership::ClusterJobs>,

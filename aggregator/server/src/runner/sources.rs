@@ -4,7 +4,7 @@
 //! round. The statement of every agency that contributes to a round is therefore stored without delaying a round. An
 //! invalid statement is dropped with a warning. Without a valid statement, an agency's acceptance counts only if the
 //! manifest's version is older than `Version::WITH_STUDY`. From that version on a job may name a study, and verifying a
-//! job that does so requires a statement from every participant.
+//! job that names a study requires a statement from every participant.
 
 use std::collections::BTreeMap;
 

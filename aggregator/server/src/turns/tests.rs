@@ -105,7 +105,7 @@ fn job_with_all_agencies_is_not_starved_by_smaller_jobs() {
 }
 
 #[test]
-fn queries_share_the_duration_of_one_training_attempt_and_at_least_one_runs() {
+fn queries_pause_training_for_one_attempts_duration_but_at_least_one_query_runs() {
     let queries = |time| (0..9).map(move |i| fake_job(&format!("q{i}"), "ab", time));
     let first_starts =
         |start_times: &[Vec<u64>]| start_times.iter().map(|at| at[0]).collect::<Vec<_>>();

@@ -70,7 +70,7 @@ pub(super) fn resolve_quantity(expression: &Expression, schema: &Schema) -> Resu
                 "log10" => &[Transformation::Log10],
                 "sqrt" => &[Transformation::Sqrt],
                 _ => {
-                    let known = "I, log, log1p, log2, log10 and sqrt, and C, factor, relevel and offset around a \
+                    let known = "I, log, log1p, log2, log10 and sqrt; C, factor, relevel and offset can be applied only to a \
                         whole predictor";
                     return Err(expression.error(format!(
                         "{function}() cannot be used here; the functions are {known}"

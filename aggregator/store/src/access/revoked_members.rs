@@ -1,5 +1,5 @@
-//! The jobs and studies of revoked members. They are reassigned to a name that no member can have, so that a later
-//! holder of the original name does not own them.
+//! The jobs and studies of revoked members. These jobs and studies are reassigned to a name that no member can have, so
+//! that a later holder of the original name does not own them.
 //!
 //! Jobs and studies are opaque to this module.
 

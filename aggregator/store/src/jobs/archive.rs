@@ -6,14 +6,15 @@ use crate::model::StoreError;
 use crate::sql::{Transaction, query, query_scalar};
 
 impl Store {
-    /// Returns the unarchived jobs that continue training from this job's model. Verifying them requires that model.
+    /// Returns the unarchived jobs that continue training from this job's model. Verifying those jobs requires that
+    /// model.
     pub async fn successors(&self, job: &str) -> Result<Vec<String>, StoreError> {
         let select = "SELECT id FROM job WHERE from_job = $1 AND archive IS NULL ORDER BY id";
         query_scalar(select).bind(job).fetch_all(&self.pool).await
     }
 
-    /// Replaces a finished job's data by a summary and hides the job from lists. Its objects are deleted from the
-    /// object store a day later.
+    /// Replaces a finished job's data by a summary and hides the job from lists, by setting `retired_at` in the table
+    /// `arrangement`. Its objects are deleted from the object store a day later.
     ///
     /// Returns false and changes nothing if the job is unfinished, is archived already, has a successor, or its job log
     /// no longer has `log_length` lines.

@@ -1,4 +1,4 @@
-//! Job summaries for lists: the `job` table's short values, such as name and state, and each job's topic (its dataset
+//! Job summaries for lists: the `job` table's small columns, such as name and state, and each job's topic (its dataset
 //! and purpose).
 //!
 //! Callers derive the dataset and purpose from the specification.

@@ -1,7 +1,8 @@
 //! The schema migrations of the aggregator's database.
 //!
-//! From number 100 on, each migration serves both SQLite and PostgreSQL. It must use the types `TEXT`, `INTEGER` and
-//! `BLOB`, in capitals. A new table may also use `BIGINT`, and needs a primary key of `NOT NULL` columns.
+//! From number 100 on, each migration serves both SQLite and PostgreSQL. Such a migration may use only the column types
+//! `TEXT`, `INTEGER` and `BLOB`, in capitals. A new table may also use `BIGINT`, and needs a primary key of `NOT NULL`
+//! columns.
 
 mod server;
 

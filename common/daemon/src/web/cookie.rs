@@ -1,4 +1,4 @@
-//! Cookies that hold secrets. Scripts cannot read them, and other hosts cannot set them.
+//! Cookies that hold secrets. Scripts cannot read them, and if the site uses TLS, other hosts cannot set them.
 
 use axum::response::{IntoResponse, Response};
 use http::header::{COOKIE, SET_COOKIE};

@@ -25,7 +25,7 @@ pub struct Interval {
     pub high: f64,
 }
 
-/// The binning and noise of an evaluation sum.
+/// The binning, noise and maximum privacy unit weight of an evaluation sum.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct SumProperties {
     /// The binning scheme.

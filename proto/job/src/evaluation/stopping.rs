@@ -61,7 +61,7 @@ pub struct SelectionRules {
     pub patience: Option<u32>,
     /// Minimum gain that counts as progress; `None` derives it from the noise.
     pub min_improvement: Option<f64>,
-    /// Which state is released.
+    /// Which model is released: the last one, or the one with the best evaluation.
     pub keep: Keep,
     /// The binning scheme. Only whether the bins are those of a binary classifier is serialised; the manifest version
     /// determines the rest.

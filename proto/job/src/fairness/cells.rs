@@ -47,7 +47,7 @@ impl Cells {
         (2.0 * self.groups.len() as f64).sqrt()
     }
 
-    /// Adds one record. `groups` has a byte for each column of groups: the index of the record's group. The index of
+    /// Adds one record. `groups` has a byte for each group column: the index of the record's group. The index of
     /// "other" is the number of groups that the job lists for the column. A probability outside of [0, 1] adds nothing.
     pub fn add(&self, groups: &[u8], label: bool, probability: f64, out: &mut [f64]) {
         if !(0.0..=1.0).contains(&probability) {

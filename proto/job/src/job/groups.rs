@@ -10,8 +10,8 @@ use crate::fairness::{
 use crate::model::state::ModelState;
 
 impl Direction {
-    /// Prepares the direction round; `None` without attribution, before the fairness round, or if there is no gap to
-    /// explain.
+    /// Prepares the direction round; `None` if the job has no attribution, the fairness round has not run, or there is
+    /// no gap to explain.
     #[must_use]
     pub fn from_job(job: &Job, state: &ModelState) -> Option<Self> {
         Self::from_state(job.spec(), job.plan(), state)

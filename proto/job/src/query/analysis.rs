@@ -6,7 +6,7 @@ use tributary_analyses::{Analysis, Context, Shape, Variable, VariableKind};
 use super::{Column, QuerySpec, Selection};
 use crate::spec::{SpecError, printable, require};
 
-/// Maximum number of secure rounds of an analysis.
+/// Maximum number of secure aggregation rounds in an analysis.
 const MAX_ROUNDS: u32 = 64;
 
 /// Maximum number of sums in one round of an analysis. An agency's policy usually allows fewer.
@@ -75,7 +75,8 @@ impl QuerySpec {
     }
 
     /// Describes the analysis for a data steward, or returns `None` for an SQL query. The last line states what leaves
-    /// the agency. Column names and values come from the researcher, so control characters are removed.
+    /// the agency; its "noise of N times" gives the standard deviation of the noise. Column names and values come from
+    /// the researcher, so control characters are removed.
     pub(super) fn describe_analysis(&self, agencies: &[String]) -> Option<Vec<String>> {
         let (analysis, context) = self.analysis_at(agencies)?;
         let shape = self.analysis_shape(agencies).ok().flatten()?;

@@ -1,8 +1,8 @@
 //! The legacy wording of the privacy guarantees and fairness explanations that model cards store.
 //!
 //! Releases 0.1.0 to 0.3.0 wrote this text, and jobs up to manifest version 12 still get it. Verification compares it
-//! word for word, so **never edit these literals**. Each caller also has the current wording, which has the same
-//! meaning.
+//! word for word, so **never edit these literals**. The current wording has the same meaning, and is defined in the
+//! functions that call this module.
 
 use crate::spec::PrivacyMode;
 

@@ -110,7 +110,7 @@ mod tests {
     use crate::version::Version;
 
     #[test]
-    fn a_job_of_a_project_needs_version_12_and_its_model_stays_there() {
+    fn project_job_needs_version_12_and_its_model_stays_in_the_project() {
         let plain = crate::plan::tests::job(JOB);
         let job = crate::plan::tests::job(&format!("project = \"cardio\"\n{JOB}"));
         assert_eq!(Version::minimum_for(job.spec()), Version::TWELVE);

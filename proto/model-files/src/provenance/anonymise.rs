@@ -1,7 +1,7 @@
 //! Merges datasets into one anonymous entry when a job forbids naming its agencies.
 //!
 //! Dataset cards, versions and timestamps are removed too, because the catalogue or other releases link them to agency
-//! names.
+//! names. The latest withdrawal date is kept.
 
 use std::collections::BTreeSet;
 use std::slice::from_ref;
@@ -24,7 +24,7 @@ pub struct MergedDatasets {
     pub without_card: u32,
     /// Combined terms of the datasets that have a card.
     pub terms: InheritedTerms,
-    /// The datasets' markings.
+    /// The distinct labels that state the datasets' handling restrictions, such as `CUI//SP-PRVCY`.
     pub markings: Vec<String>,
 }
 
@@ -90,7 +90,7 @@ impl DatasetUse {
         card.chain(self.together.iter().flat_map(|merged| split_terms(&merged.terms))).collect()
     }
 
-    /// Returns the dataset's markings.
+    /// Returns the labels that state the dataset's handling restrictions.
     pub(crate) fn markings(&self) -> Vec<&str> {
         let card = self.card.iter().map(|card| card.marking.as_str());
         let together = self.together.iter().flat_map(|merged| &merged.markings).map(String::as_str);

@@ -1,6 +1,6 @@
 //! A small federation with an agreed key epoch, and the frames of one honest round. They provide the corpus and the
 //! initial state of the fuzzed state machines, and are built once per process.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests may panic")]
 
 use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroUsize;

@@ -6,7 +6,7 @@
 //! a state machine panic, a faulted state machine rejects all further input, and the aggregator never unmasks a wrong
 //! sum.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
-#![allow(dead_code, reason = "every program uses another part of it")]
+#![allow(dead_code, reason = "each program uses a different part of this module")]
 
 pub mod fixture;
 

@@ -1,4 +1,5 @@
-//! Sample frames of each type, shared by the integration tests.
+//! Sample frames of each type, shared by the integration tests. In the samples' names, `book` is the wire protocol's
+//! name for the budget ledger.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -1,4 +1,5 @@
-//! The releases (noisy sums) that the planted-row checks audit: queries, evaluations and fairness rounds.
+//! The releases (noisy sums) whose sensitivity is audited by planting extra rows in a file: queries, evaluations and
+//! fairness rounds.
 //!
 //! Their plans are derived from an SQL query or a job, exactly as every party derives them.
 

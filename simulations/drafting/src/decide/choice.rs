@@ -133,7 +133,7 @@ pub(crate) fn feature(
     }
     categories::feature(column, context.threshold).ok_or_else(|| {
         let reason = format!(
-            "has no value that occurs in at least {}, and a model may not list rarer values",
+            "has no value that occurs in at least {}, and a model is not allowed to list rarer values",
             context.threshold
         );
         LeftOut { remedy: Remedy::None, ..LeftOut::new(reason, true) }

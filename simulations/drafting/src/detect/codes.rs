@@ -110,9 +110,9 @@ fn varies_erratically(sorted_pairs: &[(f64, f64)], score: impl Fn(f64) -> f64) -
     let count = terms.len() as f64;
     // The amount by which the mean term exceeds 1, its expected value under chance alone.
     let excess = terms.iter().sum::<f64>() / count - 1.0;
-    // Test `excess` twice: against the terms' theoretical variance, and against their empirical variance, which a few
-    // large jumps or a rare outcome inflate. With few values the second test cannot reach `MIN_Z_SCORE`, so it
-    // requires a lower z-score.
+    // Test `excess` twice: against the terms' theoretical variance (3 per term, including the covariance of adjacent
+    // terms), and against their empirical variance, which a few large jumps or a rare outcome inflate. With few values
+    // the second test cannot reach `MIN_Z_SCORE`, so it requires a lower z-score.
     let term_variance = terms.iter().map(|term| (term - 1.0 - excess).powi(2)).sum::<f64>() / count;
     let is_significant = excess > MIN_Z_SCORE * (3.0 / count).sqrt()
         && excess > MIN_Z_SCORE.min(0.45 * count.sqrt()) * (term_variance / count).sqrt();

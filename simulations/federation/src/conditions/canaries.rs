@@ -96,7 +96,8 @@ impl Canaries {
         }
     }
 
-    /// Adds canaries to this run's generated tables, and writes the table of secrets to measure.
+    /// Adds canaries to this run's generated training tables, and writes the canaries and the reference secrets to a
+    /// separate table for [`Self::measure`].
     ///
     /// # Errors
     /// If a table cannot be read or written.

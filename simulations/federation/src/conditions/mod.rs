@@ -87,8 +87,8 @@ impl Conditions {
         is_attacked
     }
 
-    /// Returns an agency's group in a training round, or 0 if the defence uses no groups. The groups differ in size by
-    /// at most one, and are redrawn in each round.
+    /// Returns the index of an agency's group in a training round, or 0 if the defence uses no groups. The groups
+    /// differ in size by at most one, and are redrawn in each round.
     #[must_use]
     pub fn group(&self, cohort: &[usize], agency: usize, round: u32, seed: u64) -> usize {
         let groups = self.groups();

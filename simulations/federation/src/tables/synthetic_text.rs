@@ -45,7 +45,8 @@ pub struct SyntheticText {
     pub texts: PerAgency,
     /// Number of speakers per agency. Each text is assigned to a random speaker.
     pub speakers: u32,
-    /// Total number of held-out texts, drawn from all agencies in equal parts.
+    /// Total number of held-out texts, drawn from all agencies in equal parts. It is rounded up to a multiple of the
+    /// number of agencies.
     pub test_texts: u32,
     /// Seed of the generator. The same seed gives the same files.
     pub seed: u64,

@@ -209,7 +209,8 @@ fn input_names(spec: &DataSpec) -> Vec<String> {
     names
 }
 
-/// Returns the column names of the predictions.
+/// Returns the column names of the predictions. `probability` is that of the positive class or, for a survival model,
+/// of an event by the end of the last time interval.
 fn output_names(label: &LabelSpec) -> Vec<String> {
     match &label.values {
         LabelValues::Classes(classes) => classes.clone(),

@@ -31,7 +31,7 @@ pub struct PresenceSpan {
 }
 
 /// Renders the chart as SVG.
-pub fn strip(summary: &Summary) -> String {
+pub fn render(summary: &Summary) -> String {
     let row_height = (560.0 / summary.agencies.len().max(1) as f64).clamp(7.0, 24.0);
     let x = Scale::new((0.0, f64::from(summary.rounds)), (PLOT_LEFT, PLOT_RIGHT));
     let bottom = row_height * summary.agencies.len() as f64 + 4.0;

@@ -192,7 +192,7 @@ pub fn participation(summary: &Summary, job_log: &JobLog) -> Markup {
                     " A sum is unmasked only with at least " (summary.min_survivors) " of " (summary.agencies.len()) " agencies in it."
                 }
             }
-            (PreEscaped(participation_chart::strip(summary)))
+            (PreEscaped(participation_chart::render(summary)))
             ul.legend {
                 li { i."in" {} "in the sum" }
                 li { i.lost {} "dropped out during the round" }

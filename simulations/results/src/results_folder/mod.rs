@@ -68,7 +68,8 @@ impl RunFolder {
         self.root.join(FOLDER).join("new")
     }
 
-    /// Returns the folder for saved rounds, which is used until the results are written.
+    /// Returns the folder that holds the completed rounds until the results are written, so that an interrupted run can
+    /// resume.
     #[must_use]
     pub fn saved_rounds_dir(&self) -> PathBuf {
         self.root.join(FOLDER).join("rounds")

@@ -116,7 +116,7 @@ fn recompute(
     }
     let agencies_without_source = agencies_without_statement(replayed, &sources(run, replayed)?);
     if !agencies_without_source.is_empty() {
-        let text = "their software is older, or their source statements were omitted; an omitted statement is in its \
+        let text = "their nodes predate source statements, or the evidence omits them; an omitted statement is in its \
             agency's audit log";
         verdict.record_check(
             "sources",

@@ -7,8 +7,8 @@ use super::intervals;
 use super::plan::TrainingMethod;
 use super::results::{FIGURES, Row, Run};
 
-/// Plots each result row with one dot per metric in `figures`, or for the primary metric if `figures` is empty.
-/// `spread` names what the whiskers show.
+/// Plots each result row with one dot per metric in `figures`, or with one dot for the primary metric if `figures` is
+/// empty. `spread` names what the whiskers show.
 pub fn comparison(rows: &[Row], figures: &[&str], spread: &str) -> Option<String> {
     let mut chart = Chart::new(title(rows.first()?), "");
     for row in rows {
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_many_settings_are_written_in_full() {
+    fn long_labels_are_not_truncated() {
         let long = "none, defence.kind trimmed-mean-of-groups, defence.groups 10, defence.trim 0.3";
         let runs = [run(long, 0.7), run("record", 0.6)];
         for svg in [comparison(&rows(&runs), &[], ""), learning(&rows(&runs), &runs)] {

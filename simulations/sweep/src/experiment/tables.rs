@@ -1,5 +1,6 @@
 //! Provides the data tables for a sweep's cells (combinations of settings), from an existing folder or from a scenario
-//! that partitions, generates or poisons tables. Derived tables are built once and shared by all cells and tasks.
+//! that partitions, generates or poisons tables. Derived tables are built once and shared by all cells, even if the
+//! cells run in separate processes on a cluster.
 //!
 //! This module does not depend on the `Cell` type. It only needs to know which scenario sections cannot affect tables.
 

@@ -97,7 +97,7 @@ fn selected_cell_includes_its_flower_counterparts() {
 }
 
 #[test]
-fn arguments_are_those_of_the_programs_and_rounds_apply_to_every_round() {
+fn cells_have_the_expected_arguments_and_every_round_benchmark_gets_the_round_count() {
     let scripts = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../benchmarks/secagg");
     let cells = cells(false, Some(7), &[]).unwrap();
     let arguments: Vec<_> = cells.iter().map(|cell| cell.arguments.as_str()).collect();

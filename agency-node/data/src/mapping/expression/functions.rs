@@ -36,7 +36,7 @@ pub(crate) enum Function {
     First,
     /// `last(a, n)`: the last n characters.
     Last,
-    /// `part(a, n)`: a hash partition from 1 to n, for splitting a table by person.
+    /// `part(a, n)`: a number from 1 to n that is derived from the hash of `a`, for splitting a table by person.
     Part,
 }
 

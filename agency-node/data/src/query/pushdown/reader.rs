@@ -119,8 +119,8 @@ impl TypedColumn {
         codes: &[String],
     ) -> Option<Self> {
         let codes = match (requested, cell_type) {
-            // The database uses `Infinity` to represent all overflowing numbers, so an infinite missing-value code
-            // rules out grouping by value.
+            // The generated SQL converts every overflowing number to `Infinity`, which could not be told apart from an
+            // infinite missing-value code. A column with such a code is therefore not treated as typed.
             _ if codes.iter().any(|code| code.parse().is_ok_and(f64::is_infinite)) => return None,
             (Column::Number { .. }, CellType::Integer | CellType::Real) => {
                 codes.iter().filter_map(|code| number::parse(code.as_bytes())).collect()

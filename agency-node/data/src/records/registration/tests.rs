@@ -129,7 +129,7 @@ fn one_comma_does_not_decide_how_later_rows_are_read() {
 }
 
 #[test]
-fn mappings_of_earlier_releases_are_read_cell_by_cell() {
+fn formats_are_detected_per_cell_under_a_mapping_from_an_older_version() {
     let stored = "[found]\nlines_above = 0\nmultiline = false\n[found.types]\nx = \"numbers\"\nd = \"dates\"\n\
                   [columns.m]\nexpr = \"month(d)\"";
     let export = Export::new("t.csv", "x;d\n1.234;3/1/2024\n1,5;4/15/2024\n2,5;2024-05-01\n");

@@ -56,11 +56,11 @@ pub fn select_all(table: &mut dyn Table, names: Vec<String>) -> Result<Vec<Strin
 pub fn survey(table: &mut dyn Table, missing: &[String]) -> Result<Findings, DataError> {
     match table.names() {
         Some(names) => survey_columns(table, names, missing),
-        None => survey_texts(table, missing),
+        None => survey_keys(table, missing),
     }
 }
 
-/// Like [`survey`], but only for these columns and without evidence from any others.
+/// Like [`survey`], but reads only the columns `names`, so other columns cannot help to infer their formats.
 ///
 /// # Errors
 /// As [`survey`].
@@ -164,7 +164,7 @@ impl ColumnSurvey {
 }
 
 /// Like [`survey`], for a format without fixed columns.
-fn survey_texts(table: &mut dyn Table, missing: &[String]) -> Result<Findings, DataError> {
+fn survey_keys(table: &mut dyn Table, missing: &[String]) -> Result<Findings, DataError> {
     let (mut keys, mut rows) = (KeySurvey::default(), Some(0));
     while let Some(is_valid_row) =
         table.next_texts(&mut |name, text| keys.add(name, text, missing))?

@@ -256,7 +256,7 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
             let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
             return fallback_verdict.unwrap_or_else(|| {
                 if is_query {
-                    // Refuse the query instead of waiting for a steward: the dataset card does not show this column,
+                    // Refuse the query instead of waiting for a steward: the dataset card hides or omits this column,
                     // so an honest researcher would not query it.
                     Verdict::HiddenColumn(unshown)
                 } else {

@@ -63,6 +63,8 @@ impl Engine {
 
     /// Replaces a refusal by `Busy` if the cause may be that another training job has reserved part of the privacy
     /// budget of the dataset, study or project. The unused part of that reservation is freed when the other job ends.
+    /// The codes `UnknownStudy` and `OutsideProject` also cover a job that exceeds the epsilon limit of its study or
+    /// project.
     ///
     /// The decision depends only on the refusal code and the manifests, so it reveals neither which datasets share a
     /// privacy budget nor the cause behind the code.

@@ -9,7 +9,7 @@ use crate::engine::Now;
 /// Maximum number of audit events about offers per hour.
 const MAX_EVENTS_PER_HOUR: u32 = 100;
 
-/// Maximum bytes per hour that jobs may leave on disk if they end without sending any vector. Such jobs cost no privacy
+/// Hourly limit on the total bytes left on disk by jobs that end without sending any vector. Such jobs cost no privacy
 /// budget, and may be approved automatically or by a study. The limit allows more than a thousand typical jobs per
 /// hour.
 pub(crate) const MAX_UNCHARGED_BYTES_PER_HOUR: usize = 16 << 20;

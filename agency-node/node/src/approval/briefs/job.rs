@@ -63,7 +63,7 @@ fn requester_section(brief: &JobBrief) -> Section {
         ("aggregator", address),
         ("pinned aggregator key", key),
         ("job", &brief.job),
-        ("submitted as", &brief.submission),
+        ("submission ID", &brief.submission),
         ("project", &brief.project.clone().unwrap_or_default()),
         ("study", &study),
     ]);

@@ -106,7 +106,8 @@ mod tests {
             retries.next_action(vec![pending("a")], now + IDLE_POLL_INTERVAL),
             HookAction::Wait(IDLE_POLL_INTERVAL)
         );
-        // Notified or finished requests are dropped. If one reappears, it is treated as new.
+        // The schedule forgets a request once the stewards have been notified or the request has ended. If it
+        // reappears, it is treated as new.
         assert_eq!(retries.next_action(Vec::new(), now), HookAction::Wait(IDLE_POLL_INTERVAL));
         assert_eq!(retries.next_action(vec![pending("a")], now), HookAction::Call(pending("a")));
         retries.give_up("a");

@@ -219,7 +219,7 @@ impl fmt::Display for Forecast {
         writeln!(f, "dataset {}: {verdict}", self.dataset)?;
         writeln!(f, "  epsilon spent or reserved now   {:.3} of {}", self.committed, self.limit)?;
         writeln!(f, "  epsilon with this job           {:.3}", self.would_be)?;
-        writeln!(f, "  share of the whole budget       {:.2} %", self.share * 100.0)?;
+        writeln!(f, "  job's share of the budget       {:.2} %", self.share * 100.0)?;
         writeln!(f, "  maximum rounds that fit         {}", self.largest_rounds)?;
         write!(f, "  runs of this job that fit       {}", self.jobs)?;
         // Mention the reserved delta only if more than a tenth of it is used. Part of each job's delta cost is

@@ -35,8 +35,8 @@ pub(super) struct Report {
     pub(super) singles: Vec<RecordEffect>,
 }
 
-/// The fairness gap between two groups of the sensitive attribute `by`. `is_ranked_only` is set for neural networks,
-/// for which effects can be ranked but their size cannot be estimated.
+/// The fairness gap between two groups of the sensitive attribute `by`. `is_ranked_only` is set for trees and for
+/// neural networks with hidden layers, for which effects can be ranked but their size cannot be estimated.
 #[derive(Debug, Serialize)]
 pub(super) struct Gap {
     by: String,
@@ -148,8 +148,7 @@ impl Display for Report {
         match self.change {
             Some(_) if *is_ranked_only => writeln!(
                 f,
-                "without this agency's {records} records the gap would change; for a neural network only relative \
-                 shares can be estimated"
+                "without this agency's {records} records the gap would change; for this kind of model, only each category's share can be estimated, not the size of the change"
             )?,
             Some(Interval { value, low, high }) => writeln!(
                 f,

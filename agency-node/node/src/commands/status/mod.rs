@@ -47,10 +47,10 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
                     "retired": d.retired, "withdrawn": d.withdrawn})
             })
             .collect();
-        // The keys are fixed. `question` is the running query, and `record_conflicts` lists contradictions between the
-        // signed checkpoints of a job log. `requests_waiting` names the jobs and studies that await a data steward's
-        // decision, whereas `waiting` also has those that await their start. `unlisted_datasets` warns of datasets that
-        // the policy does not list.
+        // The JSON keys must not be renamed. `question` is the running query, and `record_conflicts` lists
+        // contradictions between the signed checkpoints of a job log. `requests_waiting` names the jobs and studies
+        // that await a data steward's decision, whereas `waiting` also has those that await their start.
+        // `unlisted_datasets` warns of datasets that the policy does not list.
         let status = serde_json::json!({
             "agency": config.agency, "aggregator": config.aggregator, "daemon": daemon.json(),
             "signing_key": key.to_string(), "certificate": certificate_json(dir, &config),

@@ -66,8 +66,8 @@ fn budget_summary(status: &BudgetStatus, year: Option<f64>) -> Markup {
     let epsilon = |epsilon: f64| format!("{epsilon:.3}");
     html! {
         p.note {
-            "All figures are epsilon at delta " (format!("{:e}", status.delta)) " for each " (status.unit.to_string())
-            ", over all jobs."
+            "The totals are epsilon at delta " (format!("{:e}", status.delta)) " for each " (status.unit.to_string())
+            ", over all jobs. A job's share of the limit is not its epsilon divided by the limit: " "shares add up approximately, whereas epsilon grows more slowly than the number of jobs."
         }
         (facts(&[
             ("limit", status.limit.to_string()),

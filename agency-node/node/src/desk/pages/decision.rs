@@ -37,7 +37,7 @@ const DEFAULT_DAYS: u32 = 30;
 pub struct Subject<'a> {
     /// The request and its status.
     pub request: &'a RequestStatus,
-    /// The last day of a study; `None` for a job.
+    /// The last day of a study or project; `None` for a job.
     pub last_day: Option<&'a str>,
     /// Whether the request is a study whose jobs may use custom networks, which are neural networks whose architecture
     /// the researcher defines.
@@ -506,7 +506,7 @@ fn check_no_new_refusal(
     hash: &str,
     before: &str,
 ) -> Result<(), PageContent> {
-    // A repeated approval, such as from a double click, is harmless.
+    // Only a new refusal makes the page stale. A repeated approval, such as from a double click, passes this check.
     match context.consent.refusal(hash).filter(|_| before != last_refusal(context, hash)) {
         Some(refusal) => {
             let text = format!("Since this page was opened: {refusal}. Look at the request again.");

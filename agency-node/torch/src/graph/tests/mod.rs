@@ -79,7 +79,8 @@ fn regression_targets_come_from_the_row_not_the_label() {
     let mut trainer = GraphTrainer::new(&model, 3, 0, &Assets::none()).unwrap();
     assert_eq!((trainer.outputs(), trainer.window_tokens()), (0, 1));
     // The prediction is 0 and the target (the third value) is 3. The gradient is twice the error times each input,
-    // regardless of the label.
+    // regardless of the label. For such a model, a loss's `nats` holds the squared error, and `tokens` the number of
+    // predicted values.
     let (parameters, row) = ([0.5, -1.0], [2.0, 1.0, 3.0]);
     let expected = vec![-12.0, -6.0];
     for label in [0.0, 1.0] {

@@ -104,7 +104,7 @@ struct Worker<P> {
 }
 
 impl<N: Network> RecordTrainer<N> {
-    /// Creates a trainer that uses up to `threads` per call. Results are bit-identical for any thread count.
+    /// Creates a trainer that uses up to `threads` threads per call. Results are bit-identical for any thread count.
     pub(super) fn new(network: N, threads: NonZeroUsize) -> Self {
         let sizes = network.sizes();
         Self { network, sizes, threads, workers: Vec::new() }

@@ -59,7 +59,7 @@ impl ReleaseSigner for Signer {
 /// key has not been created yet.
 ///
 /// # Errors
-/// If the key's file cannot be read, or others may read it.
+/// If the key's file cannot be read, or is readable by other users.
 pub fn fingerprint(dir: &DataDir) -> anyhow::Result<Option<String>> {
     let path = dir.release_key();
     if !path.exists() {

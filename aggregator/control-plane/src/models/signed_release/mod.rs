@@ -30,7 +30,7 @@ use key::Signer;
 /// format. All other files are small.
 ///
 /// # Errors
-/// If the job has not ended or has no model, and from the store or the key's file.
+/// If the job has not ended or has no model, or if the store or the key file cannot be read or written.
 pub async fn files(
     store: &Store,
     job: &Job,

@@ -17,7 +17,7 @@ use super::Hub;
 use crate::runner;
 use crate::runner::messages::{Command, Context, Exit, Link, Report, StartMode, View};
 
-/// A job that has a task.
+/// A job for which a Tokio task is running.
 pub(super) struct RunningJob {
     pub(super) id: String,
     pub(super) spec: JobSpec,

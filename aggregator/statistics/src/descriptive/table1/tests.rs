@@ -48,7 +48,7 @@ fn exact_statistics_match_tableone() {
 }
 
 #[test]
-fn a_column_that_is_constant_in_each_group_has_no_difference() {
+fn standardised_difference_is_withheld_for_a_column_constant_in_each_group() {
     let row = |index: u32| [7.3 + f64::from(index % 2), 0.0, f64::from(index % 2), 0.0, 1.0];
     let rows: Vec<Row> = (0..999).map(row).collect();
     let json = analyse("--by arm --columns time", &rows, 0.0, &mut Random(0)).unwrap().json;
@@ -87,8 +87,8 @@ fn a_weight_counts_like_copies_of_its_record() {
 fn intervals_cover_sampling_error_and_noise() {
     const REPEATS: u32 = 300;
     // Times are uniform over a range of 30, shifted by 5 in arm b. The arms have event probabilities 0.3 and 0.5, and
-    // stage proportions (1/3, 1/3, 1/3) and (1/2, 1/4, 1/4), for which the quadratic form Q of `compare_many_levels`
-    // is 4/35.
+    // stage proportions (1/3, 1/3, 1/3) and (1/2, 1/4, 1/4), for which the quadratic form Q of `compare_many_levels` is
+    // 4/35, so the squared distance `Q / (1 - Q / 4)` is 4/34.
     let true_differences = [5.0 / 75_f64.sqrt(), 0.2 / 0.23_f64.sqrt(), (4.0_f64 / 34.0).sqrt()];
     for (weight, noise) in [("", 0.0), ("", 5.0), (" --weight weight", 2.0)] {
         let (mut random, mut covered) = (Random(4), [0_u32; 5]);

@@ -91,8 +91,9 @@ impl Server {
         Self { password_file: Some(file), ..self }
     }
 
-    /// Sets a PEM file with the server's certificate authority, which replaces the system's trust store. The built-in
-    /// public authorities stay trusted. With this file set, loopback connections also use verified TLS.
+    /// Sets a PEM file with the server's certificate authority, which replaces the system's trust store. Mozilla's root
+    /// certificates, which are compiled into the program through sqlx, stay trusted. With this file set, loopback
+    /// connections also use verified TLS.
     #[must_use]
     pub fn with_authority(self, file: PathBuf) -> Self {
         Self { authority: Some(file), always_verified: true, ..self }

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spread_gives_median_minimum_and_maximum() {
+    fn summary_gives_median_minimum_and_maximum() {
         let spread = TimingSummary::from_times(&[3.0, 1.0, 2.0]);
         assert_eq!((spread.median, spread.min, spread.max, spread.n), (2.0, 1.0, 3.0, 3));
         assert_eq!(median(&[4.0, 1.0]), 2.5);

@@ -128,7 +128,7 @@ async fn spam_filter_drops_only_the_offending_notification() {
 }
 
 #[tokio::test]
-async fn mail_is_kept_while_the_server_refuses_the_sender() {
+async fn refused_mail_is_kept_for_a_retry_unless_it_is_too_big() {
     // Each case lists the SMTP command that fails, the reply, and whether the notifications are kept for a retry.
     for (command, reply, is_kept) in [
         ("MAIL", "550 5.7.1 sender not allowed", true),

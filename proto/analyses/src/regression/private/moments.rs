@@ -13,8 +13,8 @@ use crate::{Contribution, RoundProgram, Unit};
 const USABLE: usize = 0;
 const UNUSABLE: usize = 1;
 
-/// A positive quantity is measured twice: over its whole range, and over this share of it, in case its public bound is
-/// far above the actual values.
+/// A positive quantity is measured twice: over its whole range, and from 0 to this fraction of its upper bound, in case
+/// its public bound is far above the actual values.
 const FINE_RANGE: f64 = 1.0 / 32.0;
 
 /// Cap on a person's row count when estimating the mean number of rows.
@@ -226,8 +226,9 @@ impl Moments {
         }
     }
 
-    /// Returns the moments that forecasts assume: every number has a standard deviation of a sixth of its range, levels
-    /// are equally frequent, a fifth of the records have the event, and counts have a mean of 1.
+    /// Returns the moments that are assumed when a regression's precision is estimated before it runs: every numeric
+    /// column has a standard deviation of a sixth of its range, levels are equally frequent, a fifth of the records
+    /// have the event, and counts have a mean of 1.
     pub fn assume(design: &Design, units: f64) -> Self {
         let numeric_moments = |reader: &Reader| {
             let (middle, radius) = reader.middle_and_radius();

@@ -133,7 +133,8 @@ fn direction_matches_gaussian_elimination() {
     let noisy = direction.solve(&sum, 50.0).unwrap();
     let length = |influence: &Influence| influence.direction.iter().map(|v| v * v).sum::<f64>();
     assert!(length(&noisy) < length(&found) && noisy.max_score > 0.0);
-    // With clipping, the factor of the score bound is 2 / sqrt(1 + 3) instead of 1.5.
+    // `max_score` is a multiple of the root mean square influence score: 1.5 without clipping, and
+    // `2 * norm / sqrt(1 + features) = 1` with `CLIPPING`.
     let clipped = Direction { clipping: CLIPPING, ..direction.clone() }.solve(&sum, 0.0).unwrap();
     assert!(
         (clipped.max_score * 1.5 / found.max_score - 1.0).abs() < 1e-12

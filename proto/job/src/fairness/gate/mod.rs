@@ -238,7 +238,7 @@ impl Gap {
     }
 
     /// Returns 0 if a record is in the group with the higher mean probability, 1 if it is in the lower one, and `None`
-    /// otherwise.
+    /// otherwise. `groups` holds the record's group index for each group column.
     pub(super) fn side(&self, groups: &[u8]) -> Option<usize> {
         let group = usize::from(*groups.get(self.column)?);
         self.groups.iter().position(|side| *side == group)

@@ -254,7 +254,7 @@ fn target_is_part_of_the_network_hash_and_description() {
 }
 
 #[test]
-fn times_to_an_event_need_their_intervals() {
+fn survival_network_requires_intervals() {
     let with_duration = TABLE.replace("negative = \"0\"", "negative = \"0\", duration = \"weeks\"");
     let error = JobSpec::from_toml(&with_duration).unwrap_err().to_string();
     assert!(error.contains("\"cox\" do, and \"graph\" with `intervals`"), "{error}");

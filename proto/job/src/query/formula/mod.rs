@@ -286,8 +286,9 @@ fn nonzero_variance(variance: f64) -> Option<f64> {
     (variance > 1e-12).then_some(variance)
 }
 
-/// Finds where the cumulative counts reach the fraction `at`, skipping cells that noise made negative. A `shift` of -1
-/// or 1 moves the result to the lower or upper end of its band; 0 interpolates.
+/// Finds where the cumulative counts reach the fraction `at`. Counts that noise made negative are included in the sums,
+/// but the result always lies in a cell with a positive count. A `shift` of -1 or 1 moves the result to the lower or
+/// upper end of its band; 0 interpolates.
 fn quantile(counts: &[f64], key: &Key, at: f64, shift: f64) -> Option<f64> {
     let n = positive(counts.iter().sum())?;
     // Returns the cell that contains a rank, and the rank's fractional position within the cell.

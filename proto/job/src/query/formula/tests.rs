@@ -97,7 +97,7 @@ fn undefined_arithmetic_gives_null() {
 }
 
 #[test]
-fn quantile_skips_cells_with_negative_counts() {
+fn quantile_includes_negative_counts_but_never_lies_in_their_cells() {
     let column = "x".to_owned();
     let key = Key::Bands { column, width: 2.0, first: 1, count: 4, times: 1.0 };
     let at = |counts: &[f64], at| quantile(counts, &key, at, 0.0);

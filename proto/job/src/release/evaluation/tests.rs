@@ -49,7 +49,7 @@ fn run(job: &Job, correct_counts: &[i64]) -> ModelState {
 }
 
 #[test]
-fn every_evaluation_is_charged_in_advance() {
+fn planned_privacy_cost_includes_every_evaluation_attempt() {
     let plan = |extra_toml: &str| job(extra_toml).plan().clone();
     let (without, once, periodic) = (
         plan(""),

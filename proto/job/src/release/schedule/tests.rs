@@ -33,7 +33,8 @@ fn query_has_one_round_and_no_training() {
 
 #[test]
 fn one_evaluation_has_all_its_attempts_and_several_share_the_spare_ones() {
-    // `evaluation_attempts` takes the maximum attempts per round and the job's number of spare attempts.
+    // `evaluation_attempts` takes the maximum attempts per round and the job's number of spare attempts. The
+    // evaluations share those spare attempts, and always have at least one round's retries.
     assert_eq!(schedule(true, 10, None).evaluation_attempts(3, 0), 3);
     assert_eq!(schedule(true, 10, None).evaluation_attempts(3, 10), 3);
     let five = schedule(true, 10, Some(2));

@@ -5,7 +5,8 @@
 //! round's mean has noise of about `sqrt(rounds) / (mu records)` per weight, where mu is the job's Gaussian privacy
 //! parameter. Over all rounds each weight accumulates noise of `total_step / (mu records)`, and tabular models tolerate
 //! up to [`MAX_WEIGHT_NOISE`]. Without privacy, the same limit on the total step length prevents overfitting on small
-//! tables. Below, a flag in `job.open` is true if the job file omits that setting.
+//! tables. Below, a flag in `job.open` is true if the job file omits that setting. The exception is
+//! `job.open.optimiser`, which also requires the file to omit the momentum, both learning rates, `server` and `local`.
 
 use super::measurements::concentrated_mu;
 use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE};
@@ -18,7 +19,8 @@ const MAX_WEIGHT_NOISE: f64 = 0.15;
 /// Mean learning rate that is assumed when the number of rounds is chosen.
 const PLANNED_RATE: f64 = 4.0;
 
-/// Maximum initial learning rate without momentum, for clipped and for unclipped gradients.
+/// Maximum initial learning rate without momentum. The first value is for clipped gradients, and the second for
+/// unclipped ones.
 const MAX_RATE: (f64, f64) = (16.0, 4.0);
 
 /// Maximum effective learning rate, `learning_rate / (1 - momentum)`, for unclipped gradients with momentum. The first

@@ -203,7 +203,8 @@ impl JobSpec {
 }
 
 impl PrivacySpec {
-    /// Derives a query's privacy section. Unused settings take their mode `none` values.
+    /// Derives a query's privacy section. Settings that a query does not use get the same defaults as in privacy mode
+    /// `none`.
     fn for_query(query: &QuerySpec, delta: f64) -> Self {
         let mode = if query.is_exact_analysis() {
             PrivacyMode::None

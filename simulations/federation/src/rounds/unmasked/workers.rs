@@ -38,7 +38,7 @@ pub struct AttemptInputs<'a> {
     pub agencies: &'a [Agency],
 }
 
-/// The new client states after a round, by agency index.
+/// The new client states (SCAFFOLD control variates or personalised layers) after a round, by agency index.
 pub type ClientStateUpdates = Vec<(usize, Vec<f32>)>;
 
 /// One worker per concurrent trainer.

@@ -1,5 +1,6 @@
-//! Trains one sweep cell of the inventory benchmark, a text classifier for descriptions of AI use cases. Each agency is
-//! evaluated separately, because many have too few descriptions to train alone or to form a test set.
+//! Trains one sweep cell of the inventory benchmark, a text classifier for descriptions of AI use cases. Predictions
+//! are made for each agency's own test rows. Many agencies have too few descriptions to train alone or to form a test
+//! set.
 
 use std::sync::{Mutex, PoisonError};
 

@@ -12,7 +12,7 @@ use crate::error::DataError;
 use crate::source::background::Background;
 use crate::source::part::choice_needed;
 
-/// Bytes that the unpacking thread passes on at a time.
+/// Size in bytes of each chunk that the unpacking thread sends to the reader.
 const CHUNK_BYTES: u64 = 1 << 18;
 
 /// Extensions of companion files, which are never the table itself: documentation, import scripts and catalogs.

@@ -192,7 +192,7 @@ fn list_files(
     for entry in fs::read_dir(&dir).map_err(io)? {
         let entry = entry.map_err(io)?;
         let (name, kind) = (entry.file_name(), entry.file_type().map_err(io)?);
-        // Windows metadata files are not records either.
+        // Skip hidden files and Windows metadata files.
         let hidden = ["desktop.ini", "thumbs.db"];
         let lower = name.to_string_lossy().to_lowercase();
         if lower.starts_with('.') || hidden.contains(&lower.as_str()) {

@@ -99,8 +99,8 @@ impl Simulation {
         for agency in 0..AGENCIES {
             let ignores_ranks = simulation.random_below(AGENCIES) < old_nodes;
             // The aggregator offers a node no more jobs than the node has slots (`max_training_jobs`), unless the
-            // node's policy has changed since its hello. Having fewer slots than jobs is simulated only for nodes that
-            // respect ranks.
+            // node's policy has changed since its hello. Only nodes that respect ranks may get fewer slots than jobs in
+            // this simulation.
             let slots = if ignores_ranks { JOBS } else { 1 + simulation.random_below(JOBS) };
             let stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
             let approval = Rules { stewards, ..Rules::default() };

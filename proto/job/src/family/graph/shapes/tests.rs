@@ -169,7 +169,7 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
         image,
         &[],
         pad(&[1, 2, 3]),
-        "`by` has 3 numbers: needs two for each of the last dimensions",
+        "`by` has 3 numbers: needs two per padded dimension",
     );
     assert_rejected(image, &[], pad(&[0; 10]), "`by` has 10 numbers");
 }

@@ -160,7 +160,7 @@ pub(super) fn pad(step: &Pad, scope: &Scope<'_>) -> ShapeResult {
     let pairs = step.by.chunks_exact(2);
     if !pairs.remainder().is_empty() || pairs.len() > shape.len() {
         return Err(format!(
-            "`by` has {} numbers: needs two for each of the last dimensions of {shape:?}",
+            "`by` has {} numbers: needs two per padded dimension, for at most as many dimensions as {shape:?} has",
             step.by.len()
         ));
     }

@@ -25,7 +25,7 @@ pub(crate) enum RecordStatus {
     Complete,
     /// A quoted cell is never closed. The record consists of its first line only.
     Unclosed,
-    /// The record has no quoted cell, although the file's rule requires one.
+    /// The record has no quoted cell, although the file's [`TextRule`] requires one.
     Unquoted,
 }
 

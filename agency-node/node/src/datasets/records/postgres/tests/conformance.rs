@@ -91,7 +91,7 @@ fn database_sums_equal_node_sums_for_random_queries() {
         8 * query_count
     );
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n\n"));
-    assert_eq!(server.errors(), "", "no cell makes a statement fail");
+    assert_eq!(server.errors(), "", "no table value may make an SQL statement fail");
     assert!(
         nonempty_results > 4 * query_count
             && filtered_by_index > query_count
