@@ -102,6 +102,12 @@ impl<'a> AmountParser<'a> {
     }
 
     fn take_trailing_sign(&mut self) -> bool {
+        // In `CHF 12.-` and `12,- €`, the dash stands for zero cents and is not a sign.
+        let whole_amount = self.text.strip_suffix(".-").or_else(|| self.text.strip_suffix(",-"));
+        if self.take(whole_amount.filter(|rest| rest.ends_with(|last: char| last.is_ascii_digit())))
+        {
+            return true;
+        }
         // A single digit with a trailing minus, such as `2-`, is a school grade and not a negative amount.
         let rest = self.text.strip_suffix('-').filter(|rest| rest.len() > 1);
         let found = self.take(rest);
@@ -151,6 +157,20 @@ fn convert_fortran_exponent(text: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn dash_after_the_decimal_separator_is_not_a_minus() {
+        for (text, expected) in [
+            ("CHF 12.-", 12.0),
+            ("Fr. 12.-", 12.0),
+            ("12,- €", 12.0),
+            ("-12.-", -12.0),
+            ("12.50-", -12.5),
+            ("12 Fr.-", -12.0),
+        ] {
+            assert_eq!(crate::number::parse_amount(text.as_bytes()), Some(expected), "{text}");
+        }
+    }
 
     #[test]
     fn amounts_name_their_currency() {

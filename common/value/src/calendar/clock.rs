@@ -144,6 +144,9 @@ impl Reader<'_> {
         self.skip(b":");
         let has_minutes = self.0.first().is_some_and(u8::is_ascii_digit);
         let minutes = if has_minutes { self.read_digits(2)? } else { 0 };
+        if hours > 23 || minutes > 59 {
+            return None;
+        }
         let seconds = i32::try_from(hours * 3600 + minutes * 60).ok()?;
         self.only_zone_name_remains().then_some(Some(sign * seconds))
     }

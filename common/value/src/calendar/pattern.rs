@@ -55,6 +55,11 @@ impl<'a> Pattern<'a> {
         let mut civil = CivilDate { year: 0, month: 1, day: 1 };
         let mut time: [Option<i64>; 3] = [None; 3];
         while let Some(first) = pattern.first() {
+            // The `M` of this zone name is not a month.
+            if let Some(rest) = pattern.strip_prefix(b"GMT") {
+                (pattern, text.0) = (rest, text.0.strip_prefix(b"GMT")?);
+                continue;
+            }
             let field = FIELDS.iter().find(|field| pattern.starts_with(field.as_bytes()));
             let Some(field) = field else {
                 match single_letter_fields
@@ -116,6 +121,9 @@ mod tests {
         for (pattern, text, expected) in [
             ("DD.MM.YYYY", "01.12.1999", Some("1999-12-01")),
             ("MM/DD/YYYY hh:mm", "12/31/1999 08:30", Some("1999-12-31T08:30:00")),
+            ("DD MON YYYY hh:mm GMT", "01 Dec 1999 08:30 GMT", Some("1999-12-01T08:30:00 0")),
+            ("M/D/YYYY hh:mm GMT", "2/1/1999 08:30 GMT", Some("1999-02-01T08:30:00 0")),
+            ("M/D/YYYY hh:mm", "2/1/1999 08:30 +99:99", None),
             ("YYYYMM", "199912", Some("1999-12-01")),
             ("YYYYMMDD", "19991224", Some("1999-12-24")),
             ("DD.MM.YYYY", "1.12.1999", None),
