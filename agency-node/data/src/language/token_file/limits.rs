@@ -22,6 +22,12 @@ pub(super) fn check(file: &[u8]) -> Result<(), String> {
         );
     }
     let parts = ["normalizer", "pre_tokenizer"].iter().filter_map(|part| file.get(part));
+    // `growth` allows each table the growth of Unicode normalisation, which chained tables would multiply.
+    if parts.clone().map(count_precompiled_tables).sum::<usize>() > 1 {
+        return Err(
+            "has more than one normalisation table (Precompiled); the limit is one".to_owned()
+        );
+    }
     match parts.map(growth).product::<f64>() {
         growth if growth <= MAX_GROWTH => Ok(()),
         growth => Err(format!(
@@ -51,11 +57,22 @@ fn growth(part: &Value) -> f64 {
             longest_replacement(&text(part.get("precompiled_charsmap"))) as f64
                 / MAX_UNICODE_REPLACEMENT_BYTES
         }
+        // Each byte outside printable ASCII becomes a two-byte character, so repeated steps grow exponentially.
+        Some("ByteLevel") => 2.0,
         _ => 1.0,
     };
-    let inner =
-        ["normalizers", "pretokenizers"].iter().filter_map(|list| part.get(list)?.as_array());
-    component_growth.max(1.0) * inner.flatten().map(growth).product::<f64>()
+    component_growth.max(1.0) * children(part).map(growth).product::<f64>()
+}
+
+/// Counts the SentencePiece tables in a tokenizer component, including nested ones.
+fn count_precompiled_tables(part: &Value) -> usize {
+    let is_table = part.get("type").and_then(Value::as_str) == Some("Precompiled");
+    usize::from(is_table) + children(part).map(count_precompiled_tables).sum::<usize>()
+}
+
+/// Returns the steps of a `Sequence` component.
+fn children(part: &Value) -> impl Iterator<Item = &Value> {
+    ["normalizers", "pretokenizers"].iter().filter_map(|list| part.get(list)?.as_array()).flatten()
 }
 
 /// Returns the length in bytes of the longest replacement in SentencePiece's normalisation table, which consists of the
@@ -104,6 +121,12 @@ mod tests {
             json!({ "type": "Precompiled", "precompiled_charsmap": BASE64_STANDARD.encode(table) })
         };
         assert_eq!(check_file(vec![table(33)], Value::Null), Ok(()));
+        assert!(check_file(vec![table(33); 2], Value::Null).unwrap_err().contains("more than one"));
+        let byte_level_steps = |count| vec![json!({ "type": "ByteLevel" }); count];
+        assert_eq!(check_file(byte_level_steps(1), Value::Null), Ok(()));
+        assert!(
+            check_file(byte_level_steps(5), Value::Null).unwrap_err().contains("32 times longer")
+        );
         assert!(check_file(vec![table(1000)], Value::Null).unwrap_err().contains("times longer"));
     }
 }

@@ -22,7 +22,8 @@ const JPEG: &[u8] = b"\xff\xd8\xff";
 
 /// The messages for files that cannot be decoded.
 const UNKNOWN_FORMAT: &str = "is neither PNG nor JPEG";
-const TOO_LARGE: &str = "is larger than 20,000 pixels in width or height, or needs more than 512 MiB to decode";
+const TOO_LARGE: &str =
+    "is larger than 20,000 pixels in width or height, or needs more than 512 MiB to decode";
 const BROKEN: &str = "is damaged or truncated, or an unsupported kind of PNG or JPEG";
 
 /// Decodes a PNG or JPEG image.
