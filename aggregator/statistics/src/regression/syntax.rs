@@ -113,7 +113,12 @@ fn tokenise(formula: &str) -> Result<Vec<(usize, Token)>> {
         } else {
             let is_name_character =
                 |letter: char| letter.is_alphanumeric() || matches!(letter, '_' | '.');
-            let word = rest.split(|letter| !is_name_character(letter)).next().unwrap_or_default();
+            // The sign of an exponent, as in `1e-3`, belongs to the number and is not an operator.
+            let mut parts = rest.split(|letter| !is_name_character(letter));
+            let word = parts.next().unwrap_or_default();
+            let with_exponent =
+                parts.next().and_then(|exponent| rest.get(..word.len() + 1 + exponent.len()));
+            let word = with_exponent.filter(|text| text.parse::<f64>().is_ok()).unwrap_or(word);
             let number = word
                 .parse()
                 .ok()
@@ -240,6 +245,23 @@ impl Parser {
             if !self.accept(",") {
                 return self.expect(")").map(|()| arguments);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signed_exponent_is_part_of_its_number() {
+        let tokens = tokenise("1e-3").unwrap();
+        assert!(matches!(tokens[..], [(_, Token::Operand(Node::Number(0.001))), (_, Token::End)]));
+        for difference in ["age-3", "1-3", "1e3-3"] {
+            assert!(
+                matches!(tokenise(difference).unwrap()[1].1, Token::Symbol("-")),
+                "{difference}"
+            );
         }
     }
 }
