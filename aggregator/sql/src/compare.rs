@@ -200,7 +200,10 @@ pub(crate) fn compare_date(
         ]);
         let unit_start = part.format_value(unit_index as f64).unwrap_or_default();
         return Ok(CompiledComparison::from(never).warn_unless(false, || {
-            format!("{} is never '{text}', which is truncated to '{unit_start}'", display_name(name))
+            format!(
+                "{} is never '{text}', which is truncated to '{unit_start}'",
+                display_name(name)
+            )
         }));
     }
     let is_plausible = is_satisfiable(comparison, unit_index as f64, min as f64, max as f64);

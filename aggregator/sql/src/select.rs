@@ -213,7 +213,12 @@ fn parse_outputs(
             .flat_map(|output| with_interval(&output.name))
             .any(|taken| with_interval(&name).contains(&taken));
         if taken {
-            return refuse(at, format!("column {name} causes a duplicate name (each column also reserves NAME_low and NAME_high): rename it with AS"));
+            return refuse(
+                at,
+                format!(
+                    "column {name} causes a duplicate name (each column also reserves NAME_low and NAME_high): rename it with AS"
+                ),
+            );
         }
         outputs.push(Output { name, value: parse_value(expr, scope)?, location: at });
     }

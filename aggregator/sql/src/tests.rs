@@ -240,7 +240,10 @@ fn surprising_comparisons_produce_remarks() {
     assert!(notes.len() == 1 && notes[0].ends_with("match no range: 'K'"), "{notes:?}");
     // If the query costs no privacy budget, a constant that no row can match gives a remark instead of an error.
     let notes = remarks("date_trunc('month', day) = '2013-02-09'", true);
-    assert!(notes[0].contains("never '2013-02-09', which is truncated to '2013-02-01'"), "{notes:?}");
+    assert!(
+        notes[0].contains("never '2013-02-09', which is truncated to '2013-02-01'"),
+        "{notes:?}"
+    );
     let notes = remarks("origin = 'JKF' OR origin = 'JKF'", true);
     assert!(notes.len() == 1 && notes[0].contains("did you mean 'JFK'?"), "{notes:?}");
 }

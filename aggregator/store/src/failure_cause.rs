@@ -60,7 +60,9 @@ impl FailureCause {
             Self::Io => {
                 "Free disk space on the database's volume, or check the disk: the system log has details"
             }
-            Self::Busy => "Stop the program that locks the file, such as a backup tool or an SQL client",
+            Self::Busy => {
+                "Stop the program that locks the file, such as a backup tool or an SQL client"
+            }
             Self::Damaged => {
                 "Keep the file and restore a backup in its place (`aggregator backup restore`), then start \
                  the service again"

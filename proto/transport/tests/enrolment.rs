@@ -30,7 +30,10 @@ async fn enrolment_exchanges_a_token_for_working_credentials() {
     let channel = connect(&server.endpoint, &credentials, &ClientOptions::default()).await.unwrap();
     let mut session = Session::open(channel).await.unwrap();
     let ToNode::Welcome(welcome) = session.receive().await.unwrap() else { panic!() };
-    assert!(welcome.software_version.as_str().starts_with("north "), "the test server echoes the caller's name");
+    assert!(
+        welcome.software_version.as_str().starts_with("north "),
+        "the test server echoes the caller's name"
+    );
 }
 
 #[tokio::test]

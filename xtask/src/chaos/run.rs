@@ -260,7 +260,10 @@ fn remaining_reservations(nodes: &[Node]) -> Result<Vec<String>> {
                 .zip(number("committed"))
                 .context("the budget lacks `spent` or `committed`")?;
             if spent != committed {
-                found.push(format!("{}: {committed} spent or reserved, {spent} spent", node.agency()));
+                found.push(format!(
+                    "{}: {committed} spent or reserved, {spent} spent",
+                    node.agency()
+                ));
             }
         }
         if found.is_empty() || Instant::now() >= deadline {

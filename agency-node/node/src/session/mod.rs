@@ -284,7 +284,9 @@ async fn exchange_frames(
                 gate.write_all(storage).await?;
                 let (hasher, own_entries) =
                     (HeadHasher::load(storage).await?, engine.ledger().head().length);
-                if let Some(why) = halt::check(storage, &hasher, *reported_ledger, own_entries).await? {
+                if let Some(why) =
+                    halt::check(storage, &hasher, *reported_ledger, own_entries).await?
+                {
                     return Ok(SessionEnd::Halted(why));
                 }
                 gate.reported_head.mark_checked();

@@ -50,7 +50,9 @@ pub async fn lock_directory(dir: &Path, command: &str) -> Result<DirLock, LockEr
     if !by_daemon || tributary_files::save(&request, command.as_bytes(), false).is_err() {
         return Err(held);
     }
-    eprintln!("the daemon is running: waiting until it releases the data directory between two rounds");
+    eprintln!(
+        "the daemon is running: waiting until it releases the data directory between two rounds"
+    );
     let deadline = Instant::now() + HANDOVER_TIMEOUT;
     let result = loop {
         match DirLock::take(dir, command) {

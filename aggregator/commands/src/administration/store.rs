@@ -178,7 +178,9 @@ fn remedy(job: &str, is_finished: bool, has_all_sums: bool) -> String {
     };
     match (is_finished, has_all_sums) {
         (true, true) => format!("rebuild the model from its sums, without loss: {steps}"),
-        (true, false) => format!("export the model if it is intact, then archive the job permanently: {steps}"),
+        (true, false) => {
+            format!("export the model if it is intact, then archive the job permanently: {steps}")
+        }
         (false, true) => {
             format!(
                 "end the job and rebuild its last model: `aggregator job cancel {job}`, then {steps}"

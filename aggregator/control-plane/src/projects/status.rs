@@ -80,7 +80,13 @@ impl ProjectStatus {
             ("purpose", project.purpose.clone()),
             ("members", members.unwrap_or_else(|| "nobody".to_owned())),
             ("datasets", format!("{}{hidden}", project.datasets.join(", "))),
-            ("privacy limit", format!("epsilon {} in total from each dataset's budget at each agency", project.epsilon)),
+            (
+                "privacy limit",
+                format!(
+                    "epsilon {} in total from each dataset's budget at each agency",
+                    project.epsilon
+                ),
+            ),
             ("status", self.summary()),
         ];
         let rows = self.charters.iter().flat_map(|charter| {

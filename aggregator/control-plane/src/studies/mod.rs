@@ -221,11 +221,11 @@ async fn require_addressed_entries(
         let suggestion = nearest(dataset, offered.iter().map(|offer| offer.dataset.as_str()));
         let suggestion = suggestion
             .map(|suggestion| format!("; did you mean {suggestion}?"))
-            .unwrap_or_default();
+            .unwrap_or_else(|| ".".to_owned());
         (
             "dataset",
             format!(
-                "no agency has {dataset}{suggestion}. `aggregator catalogue search` lists the available datasets"
+                "no agency has {dataset}{suggestion} `aggregator catalogue search` lists the available datasets"
             ),
         )
     };

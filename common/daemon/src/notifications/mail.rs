@@ -165,7 +165,10 @@ impl Mail {
                     RecipientOutcome::Delivered => {}
                     RecipientOutcome::Refused(reply) => report.refuse(
                         missing.len() as u64,
-                        format!("{} refuses {recipient}; check the `to` setting: {reply}", self.server),
+                        format!(
+                            "{} refuses {recipient}; check the `to` setting: {reply}",
+                            self.server
+                        ),
                     ),
                     RecipientOutcome::Deferred(reply) => {
                         let problem = format!("{} defers {recipient}: {reply}", self.server);

@@ -257,7 +257,9 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
 fn check_support(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str> {
     let (privacy, training) = (&spec.privacy, &spec.training);
     if !privacy.mode.is_private() {
-        return Err("mode \"none\" does not support recalibration, which corrects the bias of private training");
+        return Err(
+            "mode \"none\" does not support recalibration, which corrects the bias of private training",
+        );
     }
     if training.local.is_some() || privacy.adaptive_clip.is_some() || privacy.compact.is_some() {
         return Err(

@@ -102,7 +102,9 @@ impl Attested {
     pub(super) fn on_quorum(self, attempt: &Attempt, quorum: ResultQc) -> Transition {
         quorum.verify(&attempt.config.roster)?;
         if quorum.manifest_hash != self.manifest || quorum.survivors != self.survivors {
-            return Err(Fault::aggregator("presented a result certificate of another survivor manifest"));
+            return Err(Fault::aggregator(
+                "presented a result certificate of another survivor manifest",
+            ));
         }
         if quorum.sum_root != self.sum_root {
             return Err(Fault::aggregator(format!(

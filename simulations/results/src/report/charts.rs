@@ -23,13 +23,20 @@ pub fn learning_curve(summary: &Summary) -> Chart {
     let (min_reference, max_reference) = min_max(final_and_baselines());
     let (lowest, highest) =
         min_max(summary.learning_curve.iter().map(|p| p.quality()).chain(final_and_baselines()));
-    let (range, direction) = if summary.less_is_better() {
-        ((lowest, highest.min(ERROR_AXIS_FACTOR * max_reference)), "falls")
+    let range = if summary.less_is_better() {
+        (lowest, highest.min(ERROR_AXIS_FACTOR * max_reference))
     } else {
-        ((lowest.max(min_reference - AXIS_MARGIN_BELOW), highest), "rises")
+        (lowest.max(min_reference - AXIS_MARGIN_BELOW), highest)
     };
     let (metric_name, last, count) = (summary.metric_name(), summary.quality(), summary.rounds);
     let first = summary.learning_curve.first().map_or(last, |p| p.quality());
+    let direction = if last < first {
+        "falls"
+    } else if last > first {
+        "rises"
+    } else {
+        "goes"
+    };
     let title =
         format!("Test {metric_name} {direction} from {first:.3} to {last:.3} in {count} rounds");
     let mut chart =

@@ -105,9 +105,9 @@ fn read(dir: &Path, verdict: &mut Verdict) -> Result<BTreeMap<String, Vec<u8>>, 
         if entry.file_type().map_err(SimulationError::io(&path))?.is_file() {
             files.insert(name, std::fs::read(&path).map_err(SimulationError::io(&path))?);
         } else {
-            verdict
-                .findings
-                .push(format!("{name}: added after signing: a release must not contain folders or links"));
+            verdict.findings.push(format!(
+                "{name}: added after signing: a release must not contain folders or links"
+            ));
         }
     }
     Ok(files)

@@ -329,10 +329,13 @@ fn by_site(rows: &[Row], runs: &[Run]) -> String {
             let auc =
                 aucs.map_or(String::new(), |aucs| format!(", {:.3}", mean_and_deviation(&aucs).0));
             let line = lines.entry(agency).or_insert_with(|| vec![agency.clone()]);
+            // An agency has no result in a configuration with fewer agencies.
+            line.resize(header.len() - 1, "-".to_owned());
             line.push(format!("{:.1}{auc}", mean_and_deviation(&accuracies).0));
         }
     }
     let header: Vec<&str> = header.iter().map(String::as_str).collect();
+    lines.values_mut().for_each(|line| line.resize(header.len(), "-".to_owned()));
     let lines: Vec<_> = lines.into_values().collect();
     format!(
         "Accuracy in % and AUC on each agency's own held-out records:\n\n{}\n",
@@ -359,4 +362,22 @@ pub fn mean_and_deviation(values: &[f64]) -> (f64, f64) {
     let mean = values.iter().sum::<f64>() / n;
     let squares: f64 = values.iter().map(|v| (v - mean).powi(2)).sum();
     (mean, if values.len() < 2 { 0.0 } else { (squares / (n - 1.0)).sqrt() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agency_missing_from_one_configuration_keeps_its_values_in_the_right_columns() {
+        let run = |mode: &str, agency: &str| Run {
+            what: TrainingMethod::Federated,
+            mode: mode.to_owned(),
+            sites: [(agency.to_owned(), Site { accuracy: 0.75, auc: None })].into(),
+            ..Run::default()
+        };
+        let runs = [run("none", "north"), run("record", "south")];
+        let text = by_site(&rows(&runs), &runs);
+        assert!(text.contains("| north | 75.0 | - |\n| south | - | 75.0 |"), "{text}");
+    }
 }

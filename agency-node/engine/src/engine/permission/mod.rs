@@ -321,7 +321,8 @@ impl Engine {
                 self.study_replies.invalidate();
             }
         }
-        let state = if deferral.is_temporary() { "paused" } else { "ending" }; out.push(Output::Note(format!("job {name} is {state}: {deferral}")));
+        let state = if deferral.is_temporary() { "paused" } else { "ending" };
+        out.push(Output::Note(format!("job {name} is {state}: {deferral}")));
         out.push(Output::Audit(Event::JobPaused {
             job: hex::encode(hash),
             code: deferral.code.to_string(),

@@ -106,17 +106,24 @@ pub(super) fn display_text(text: &str) -> String {
     printable(&text.chars().take(MAX_CELL_CHARS).collect::<String>())
 }
 
-/// Returns at least one band edge: approximate quantiles, rounded to two significant digits.
+/// Returns at least one band edge: approximate quantiles, rounded to two significant digits, or to more if that would
+/// merge distinct quantiles, as it would for years.
 fn edges(numbers: &[f64]) -> Vec<f64> {
     let mut sorted: Vec<f64> =
         numbers.iter().copied().filter(|number| number.is_finite()).collect();
     sorted.sort_unstable_by(f64::total_cmp);
     let quantile =
         |band: usize| sorted.get(band * sorted.len() / BANDS).copied().unwrap_or_default();
-    let round = |number: f64| format!("{number:.1e}").parse().unwrap_or(number);
-    let mut edges: Vec<f64> = (1..BANDS).map(|band| round(quantile(band))).collect();
-    edges.dedup();
-    edges
+    let mut quantiles: Vec<f64> = (1..BANDS).map(quantile).collect();
+    quantiles.dedup();
+    let round_all = |decimals: usize| -> Vec<f64> {
+        quantiles
+            .iter()
+            .map(|edge| format!("{edge:.decimals$e}").parse().unwrap_or(*edge))
+            .collect()
+    };
+    let rounded = (1..15).map(round_all).find(|edges| edges.is_sorted_by(|low, high| low < high));
+    rounded.unwrap_or(quantiles)
 }
 
 #[cfg(test)]
@@ -131,6 +138,13 @@ mod tests {
             column.push(&row, 0);
         }
         column.finish()
+    }
+
+    #[test]
+    fn years_do_not_collapse_into_one_band() {
+        let edges = edges(&(2005..2025).map(f64::from).collect::<Vec<_>>());
+        assert_eq!(edges.len(), BANDS - 1);
+        assert!(edges.iter().all(|edge| (2006.0..2025.0).contains(edge)), "{edges:?}");
     }
 
     #[test]

@@ -92,8 +92,9 @@ fn prompt_for_card(
         ("name", ask_required("Contact's name")?),
         ("email", ask_required("Contact's email")?),
     ]);
-    let permission =
-        ask_required("Permitted use (GRU = any research, HMB = health research, NRES = no restriction)")?;
+    let permission = ask_required(
+        "Permitted use (GRU = any research, HMB = health research, NRES = no restriction)",
+    )?;
     eprintln!(
         "For each column give bounds (0..120) or values (female, male) from public knowledge, never from the records.\n\
          `hidden` forbids the column's use, and an empty answer leaves the column off the card."

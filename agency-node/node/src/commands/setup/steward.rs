@@ -50,7 +50,8 @@ pub(super) async fn register(
                 "{name} can make a key on their own machine with `agency-node steward key {name} --key FILE`. An empty \
                  answer skips this step; you can register a key or a passkey later."
             );
-            let question = "The steward's public key, or the path of a key file to create on this machine";
+            let question =
+                "The steward's public key, or the path of a key file to create on this machine";
             let key =
                 terminal.ask(question, "", |answer| match VerifyingKey::from_hex(answer) {
                     _ if answer.is_empty() => Ok(None),

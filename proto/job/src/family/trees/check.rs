@@ -63,11 +63,11 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
     let candidates_problem = "private modes add every candidate tree to the model, because each one increases the \
         noise: omit this setting, or use mode \"none\"";
     errors.require(is_valid, "model.candidates", candidates_problem);
-    let is_plain_sgd = training.optimiser == OptimiserKind::Sgd && training.momentum == 0.0;
     let unsupported_problem = "does not apply to trees, whose leaf values are computed directly from each round's \
         sum: omit this setting";
     for (field, is_unset) in [
-        ("training.optimiser", is_plain_sgd),
+        ("training.optimiser", training.optimiser == OptimiserKind::Sgd),
+        ("training.momentum", training.momentum == 0.0),
         ("training.server", training.server.is_none()),
         ("training.local", training.local.is_none()),
         ("training.personal", training.personal.is_empty()),

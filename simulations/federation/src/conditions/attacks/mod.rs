@@ -93,9 +93,14 @@ impl Attack {
         if missing <= max_missing {
             return Ok(());
         }
+        let remedy = if mode == PrivacyMode::Central {
+            "remove them, or use mode \"record\""
+        } else {
+            "use fewer free riders, or raise `corrupt_fraction` under [secure_aggregation] of the job"
+        };
         Err(format!(
             "attacks: {missing} free riders add no noise, and mode {:?} tolerates at most {max_missing} of them: \
-             use fewer free riders, or raise `corrupt_fraction` under [secure_aggregation] of the job",
+             {remedy}",
             mode.name()
         ))
     }

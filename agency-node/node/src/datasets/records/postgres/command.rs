@@ -96,6 +96,7 @@ fn escape_string_len(text: &str) -> usize {
     while let Some((at, byte)) = bytes.next() {
         match byte {
             b'\\' => drop(bytes.next()),
+            b'\'' if text.as_bytes().get(at + 1) == Some(&b'\'') => drop(bytes.next()),
             b'\'' => return at + 1,
             _ => {}
         }
@@ -131,6 +132,7 @@ mod tests {
             "SELECT ';', 'it''s;' -- all; of it",
             "SELECT \";\" /* a; /* b; */ c; */ FROM t",
             r"SELECT E'it\'s;', e'\\', date'2020-01-01'",
+            r"SELECT E'a''b\';c'",
             "SELECT $$a;$$, $x$ $$; $x$, a$b FROM größe WHERE n < $1",
             "SELECT 'never closed;",
             "",

@@ -41,9 +41,8 @@ pub(super) fn norm(step: &Norm, scope: &Scope<'_>) -> ShapeResult {
             std::slice::from_ref(channels)
         }
         (NormOver::Group, None) => {
-            return Err(
-                "`groups` is missing: set it (to the channel count for an instance norm)".to_owned()
-            );
+            return Err("`groups` is missing: set it (to the channel count for an instance norm)"
+                .to_owned());
         }
         (NormOver::Layer | NormOver::Rms, Some(_)) => {
             return Err("`groups` is for `group` norms only: remove `groups`".to_owned());

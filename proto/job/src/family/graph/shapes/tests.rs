@@ -254,7 +254,11 @@ fn norms_scale_channels_or_the_last_dimensions() {
     assert_shape(image, &[("w", &[4, 5])], norm("layer", json!({ "dims": 2 })), &[1, 6, 4, 5]);
     let weight: Tensors<'_> = &[("w", &[6])];
     for (kind, extra_fields, expected) in [
-        ("group", json!({}), "`groups` is missing: set it (to the channel count for an instance norm)"),
+        (
+            "group",
+            json!({}),
+            "`groups` is missing: set it (to the channel count for an instance norm)",
+        ),
         ("group", json!({ "groups": 4 }), "6 channels cannot be split into 4 equal groups"),
         ("group", json!({ "groups": 0 }), "6 channels cannot be split into 0 equal groups"),
         ("group", json!({ "groups": 2, "dims": 2 }), "`dims` is for `layer` and `rms`"),
