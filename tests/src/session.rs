@@ -33,7 +33,7 @@ pub enum Received {
     Nothing,
 }
 
-/// Returns a `Hello` frame with this protocol version that announces the dataset `toy`.
+/// Returns a `Hello` frame that announces `protocol_version` and the dataset `toy`.
 ///
 /// # Panics
 /// Never: the names are valid.

@@ -1,9 +1,9 @@
 //! Deterministic dropout masks (Srivastava et al. 2014).
 //!
-//! Like token masking, a mask is a function of the record and the model's parameters, with no other randomness. A
-//! record's gradient therefore depends only on that record and the parameters. A repeated call gives the same mask, and
-//! the next round a different one. Identical records get identical masks. This module is independent of any tensor
-//! library.
+//! Like the token masks of masked language modelling, a dropout mask is a function of the record and the model's
+//! parameters, with no other randomness. A record's gradient therefore depends only on that record and the parameters.
+//! A repeated call gives the same mask, and the next round a different one. Identical records get identical masks. This
+//! module is independent of any tensor library.
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};

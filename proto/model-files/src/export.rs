@@ -50,7 +50,7 @@ pub enum ExportError {
     /// The metadata does not describe a model.
     #[error(transparent)]
     Description(#[from] DescriptionError),
-    /// The header cannot be put into canonical form.
+    /// The header cannot be parsed or put into canonical form.
     #[error("model file: header: {0}")]
     Header(String),
 }

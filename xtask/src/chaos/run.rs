@@ -156,7 +156,7 @@ fn disturb(
         }
     }
     let victim = rng.victim(federation.processes.nodes.len());
-    // Force one takeover per four aggregator kills, because each takes about 15 seconds.
+    // A takeover lasts about 15 seconds, so force only one per four aggregator kills.
     let is_due = 4 * summary.takeover_seconds.len() <= summary.kills_of_the_aggregator as usize;
     let is_cluster = federation.processes.cluster.is_some();
     if is_cluster && victim == Victim::Aggregator && is_due && !federation.has_outage() {

@@ -127,7 +127,9 @@ proptest! {
     }
 }
 
-/// One person can contribute to each of several mutually exclusive tables, and to as many cells as exist.
+/// One person can reach the row limit in each of several tables of sums whose filters are mutually exclusive. In a
+/// distinct-person count, the number of cells that a person affects is at most the smaller of the row limit and the
+/// table's number of cells.
 #[test]
 fn person_level_sensitivity_bound_is_tight() {
     let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };

@@ -281,8 +281,8 @@ impl Records {
         survey(table.as_mut(), &self.mapping.missing()).map_err(|e| e.with_file(&self.path))
     }
 
-    /// If the mapping names no worksheet or archive member, one is selected automatically. Returns the mapping section
-    /// that stores this choice.
+    /// Returns the mapping section that stores the automatically selected worksheet or archive member, for a mapping
+    /// that names neither.
     ///
     /// # Errors
     /// If the file cannot be opened, or has several tables.

@@ -328,7 +328,8 @@ impl<'a> Cell<'a> {
         }
     }
 
-    /// Returns whether the cell is a non-finite number, such as the result of an invalid mapping expression.
+    /// Returns whether the cell is a non-finite number, as it is when a mapping expression's value is undefined for
+    /// this row.
     pub fn is_invalid(self) -> bool {
         matches!(self, Self::Real(value) if !value.is_finite())
     }

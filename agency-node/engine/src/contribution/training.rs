@@ -54,7 +54,7 @@ impl Contribution for Training {
         let content = match plan.calibration() {
             Some(_) => "; the last rounds sum labels and prediction errors to calibrate the model",
             None if plan.sums_histograms() => {
-                "; its exact histograms by leaf and column can show the approximate feature values of a record that \
+                "; the sum over all agencies holds exact histograms by leaf and column, which can show the approximate feature values of a record that \
                  is alone in a leaf"
             }
             None => "",

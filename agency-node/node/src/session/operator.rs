@@ -29,7 +29,7 @@ pub struct OperatorState {
     policy: PolicyWatcher,
     /// Why there is no policy.
     policy_problem: Option<String>,
-    /// The datasets as the engine has them.
+    /// The database rows of the datasets that the engine was last given.
     pub(super) datasets: Vec<DatasetRow>,
     /// The retired and withdrawn datasets. It also tracks every other change that requires a new hello frame.
     pub(super) retired_datasets: RetiredDatasets,

@@ -3,9 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The kinds of notification that the aggregator sends, by their names in `[[follow]]`. The first four concern jobs,
-/// `revoked` and `enrolled` concern members of the federation, and `withdrawn` concerns a dataset. `certificate-ends`
-/// warns that a certificate expires soon.
+/// The kinds of notification that the aggregator sends, by their names in `[[follow]]`. The first four concern jobs
+/// (`ended` means completed successfully), `revoked` and `enrolled` concern members of the federation, and `withdrawn`
+/// concerns a dataset. `certificate-ends` warns that a certificate expires soon.
 pub const NOTICE_KINDS: [&str; 14] = [
     "waits",
     "ended",

@@ -233,7 +233,8 @@ impl MergedColumn {
         if let Some(number) = &column.number {
             self.widen(number.min, number.max);
         }
-        // Keep each card's list separately, so that a new agency's spelling does not change the others' values.
+        // Keep each card's list separately, because `merge_value_lists` must know which spellings share a card: `male`
+        // on one card and `Male` on another are one value.
         let values = column.category.iter().flat_map(|category| &category.values);
         let values =
             values.map(|value| value.trim()).filter(|value| value.len() <= MAX_VALUE_BYTES);

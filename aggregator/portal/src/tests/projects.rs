@@ -70,8 +70,8 @@ async fn no_page_reveals_a_project_to_a_non_member() {
         let address = rule.path.replace("{agency}/{dataset}", "nih/flights");
         let address = address.replace("{format}", "card.json").replace("{file}", "answer.csv");
         let address = address.replace("{*file}", "model-card.json");
-        // Each placeholder has a value inside the project and one that does not exist. A non-member must get the same
-        // page for both.
+        // Each placeholder is filled with the name of a hidden item, and with the name of an item that does not exist.
+        // A non-member must get the same page for both.
         let placeholders = [
             ("{job}", job, "absent"),
             ("{study}", &study, &absent_study),

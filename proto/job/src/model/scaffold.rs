@@ -194,7 +194,7 @@ pub(crate) mod tests {
         assert_eq!(ModelState::decode(&bytes, d, features, 0, &[]).unwrap(), state);
         let other = ModelState { control: Some(vec![0.0; d]), ..state.clone() };
         assert_ne!(other.hash(&JobHash([1; 32])), state.hash(&JobHash([1; 32])));
-        // The encoding has the length of a state with a second moment, but is never decoded as one.
+        // The encoding has the length of a state with Adam's second moment, but is never decoded as one.
         let adam = ModelState { second_moment: state.control.clone(), control: None, ..state };
         assert_eq!(adam.encode().len(), bytes.len());
         assert_ne!(adam.encode(), bytes);

@@ -18,7 +18,8 @@ impl OperationKind for Attribution {
         let noise = settings.noise_multiplier * ATTRIBUTION_NOISE_FACTOR;
         let dimension = Scores::coordinates(job.thresholds.n);
         let attempts = u32::from(job.max_attempts);
-        // With `apart`, each agency fills only its own coordinates of the sum. The clip norm is 1.
+        // With `apart`, each agency fills only its own coordinates of the sum. The vector uses the wide (non-compact)
+        // encoding, and the clip norm is 1.
         let per_agency =
             ReleaseParameters { apart: true, ..job.wide_parameters(dimension, 1.0, noise) };
         let plan =

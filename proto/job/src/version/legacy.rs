@@ -2,7 +2,8 @@
 //!
 //! Releases 0.1.0 to 0.3.0 wrote this text, and jobs up to manifest version 12 still get it. Verification compares it
 //! word for word, so **never edit these literals**. The current wording has the same meaning, and is defined in the
-//! functions that call this module.
+//! functions that call this module. "From the aggregator with the tolerated colluders" means that the guarantee holds
+//! against the aggregator even if up to `C` agencies (the job's collusion limit) collude with it.
 
 use crate::spec::PrivacyMode;
 
@@ -55,7 +56,8 @@ pub(crate) fn gap_at_limit(low: &str, high: &str) -> String {
     )
 }
 
-/// If the estimates stay the same, `factor` times as many held-out records would make the verdict conclusive.
+/// If the estimates stay the same, `factor` times as many held-out records would make the verdict conclusive. `low` and
+/// `high` name the two groups, and `alternative` is empty or a clause that suggests a lower noise multiplier instead.
 pub(crate) fn remedy(low: &str, high: &str, factor: f64, alternative: &str) -> String {
     format!(
         "if the figures stay, {factor:.1} times as many held-out records would decide about \

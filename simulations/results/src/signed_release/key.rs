@@ -42,7 +42,8 @@ pub fn check(
     let text = match files.get(SIGNED_KEY) {
         Some(text) => text,
         // If the aggregator's key is available, the release key must be certified. Otherwise an attacker could re-sign
-        // the release with another key and omit facts that the evidence does not contain.
+        // the release with another key and hide facts that cannot be checked against the job's evidence, such as a
+        // dataset withdrawal after the evidence was exported.
         None if given.is_some() || known.is_some() => {
             return Err(refuse("missing: the key that signed this release is not certified"));
         }

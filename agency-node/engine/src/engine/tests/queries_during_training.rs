@@ -14,7 +14,8 @@ use crate::fixtures::queries::replace_with_query;
 use crate::fixtures::wire::charges;
 use crate::fixtures::{Federation, JOB, policy};
 
-/// Returns a federation that has accepted a training job and a query, together with the training job.
+/// Creates a federation that has accepted a training job and a query. Its `job` field is the query, and the training
+/// job is returned separately.
 fn with_training_and_query() -> (Federation, Job) {
     let mut federation = Federation::new(JOB).accepted();
     let training_job = federation.job.clone();
@@ -183,7 +184,7 @@ fn training_job_and_query_each_pause_and_resume() {
     let replies = |sent: Vec<FromNode>| {
         let answer = |frame| match frame {
             FromNode::JobReply(JobReply { job, answer, .. }) => (job, refusal_code_of(answer)),
-            other => panic!("an answer expected: {other:?}"),
+            other => panic!("expected a job reply: {other:?}"),
         };
         sent.into_iter().map(answer).collect::<Vec<_>>()
     };

@@ -163,8 +163,8 @@ pub(super) fn quorum_certificate(federation: &Federation, state: &ModelState) ->
     }
 }
 
-/// The job continued for two rounds after the node's upload, so the latest certificate does not show whether the vector
-/// was in its round's sum.
+/// The node uploads a vector in round 0, but receives only the certificate of round 1, which does not show whether that
+/// vector was summed.
 #[test]
 fn node_stops_participating_if_it_cannot_tell_whether_its_vector_was_summed() {
     let (mut federation, epoch_facts) = federation();

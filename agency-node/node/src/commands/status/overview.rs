@@ -48,7 +48,7 @@ pub(crate) struct DatasetState {
     pub(crate) row: DatasetRow,
     /// The status of the dataset's privacy budget, if it has one.
     pub(crate) budget: Option<BudgetStatus>,
-    /// Time of retirement, in RFC 3339 format.
+    /// When the dataset was retired (closed to new jobs, which can be undone), in RFC 3339 format.
     pub(crate) retired: Option<String>,
     /// Time of withdrawal, in RFC 3339 format.
     pub(crate) withdrawn: Option<String>,

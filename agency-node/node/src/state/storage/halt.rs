@@ -12,7 +12,7 @@ use crate::state::halt::Halt;
 use crate::state::ledger_head::head_after;
 
 impl Storage {
-    /// Returns the active or resolved halt. Normally there is none.
+    /// Returns the stored halt, even if an operator has resolved it. Normally there is none.
     ///
     /// # Errors
     /// Fails on database errors.

@@ -110,7 +110,7 @@ impl Choices {
         let epsilon = text("epsilon").map(|epsilon| epsilon.parse()).transpose().map_err(|_| {
             FieldError::new(
                 "epsilon",
-                "enter a positive number with a decimal point, such as 0.5, or the word none to train without noise",
+                "enter a positive number, such as 1 or 0.5 (not 0,5), or the word none to train without noise",
             )
         })?;
         let kind = text("kind").map(|kind| kind.parse()).transpose();
@@ -131,7 +131,7 @@ impl Choices {
             target,
             columns,
             epsilon,
-            kind: kind.map_err(|problem| FieldError::new("kind", format!("choose {problem}")))?,
+            kind: kind.map_err(|problem| FieldError::new("kind", format!("the kind {problem}")))?,
             family,
             duration,
             event,

@@ -151,7 +151,7 @@ async fn unreachable_or_misconfigured_provider_is_reported() {
     fixture.provider.responses().is_unavailable = false;
 
     let secret = fixture.folder.path().join("secret");
-    tributary_files::save(&secret, b"of last year", true).unwrap();
+    tributary_files::save(&secret, b"outdated secret", true).unwrap();
     fixture.sign_in("", json!({})).await.assert_refused("invalid_client");
     std::fs::remove_file(&secret).unwrap();
     let page = fixture.sign_in("", json!({})).await;

@@ -198,7 +198,7 @@ impl Store {
         })
     }
 
-    /// Marks the unreferenced objects in `found`, which must be sorted.
+    /// Marks the unreferenced objects in `found`, a sorted batch of the names that the object store lists.
     async fn mark_unreferenced(&self, found: &[ObjectHash]) -> Result<(), StoreError> {
         let known = query_scalar::<Vec<u8>>(
             "SELECT sha256 FROM object WHERE sha256 BETWEEN $1 AND $2

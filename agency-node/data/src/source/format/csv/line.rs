@@ -48,7 +48,8 @@ pub(super) struct Line {
     pub(super) quotes_needlessly: bool,
 }
 
-/// Parses the first line of a row in a table of `width` columns, and infers its escape style.
+/// Parses the first line of a row in a table of `width` columns, and infers its escape style. `width` is 0 for the
+/// header, because the number of columns is not known yet.
 pub(super) fn parse_first_line(
     line: &[u8],
     delimiter: u8,

@@ -2,7 +2,7 @@
 //!
 //! The columns are `file` (the relative path, with `/`), `label` (the first component of that path) and the content:
 //! `text`, or an image's pixel values `p0`, `p1`, ... Files are read one at a time in path order. An invalid file gives
-//! a defective row rather than an error, so that no file determines whether the folder can be read.
+//! a defective row rather than an error, so that no single file can make reading the folder fail.
 
 mod image;
 

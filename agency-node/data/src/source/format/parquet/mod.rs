@@ -337,7 +337,7 @@ fn open_part(path: &Path) -> Result<ParquetTable, DataError> {
     ParquetTable::new(file).map_err(|error| with_part_path(error, path))
 }
 
-/// Adds the path of a folder's file to an error.
+/// Adds `path`, one file of a Parquet folder, to an error.
 fn with_part_path(error: DataError, path: &Path) -> DataError {
     match error {
         error @ DataError::Io { .. } => error.with_file(path),
