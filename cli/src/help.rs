@@ -12,7 +12,7 @@ pub(crate) const FOOTER: &str =
 
 Exit codes:
   0  success; all checks passed
-  1  an input is missing or invalid, or an operation failed; the message says what to do
+  1  missing or invalid input, or a failed operation; see the error message
   2  the command line is wrong
   3  evidence was refused: modified, incomplete or from another job";
 

@@ -88,7 +88,7 @@ fn plan_shows_released_sums_cost_and_precision() {
     let (code, plan, stderr) = query(folder.path(), &["--plan", BY_ORIGIN]);
     assert_eq!(code, 0, "{stderr}");
     for part in [
-        "for each Origin",
+        "grouped by Origin",
         "the number of rows",
         "0.36 % of a reference budget",
         "± 62",

@@ -54,6 +54,8 @@ pub(crate) fn strip_accounting_notation(text: &str) -> Option<(f64, String)> {
     if text.len() > MAX_AMOUNT_BYTES || !text.bytes().any(|byte| byte.is_ascii_digit()) {
         return None;
     }
+    let with_cents = expand_zero_cents(text);
+    let text = with_cents.as_deref().unwrap_or(text);
     let mut parser = AmountParser { text, signs: 0, is_negative: false };
     let (has_leading_sign, has_trailing_sign) =
         (parser.take_leading_sign(), parser.take_trailing_sign());
@@ -80,6 +82,15 @@ pub(crate) fn strip_accounting_notation(text: &str) -> Option<(f64, String)> {
     Some((sign, fortran_number.unwrap_or_else(|| parser.text.to_owned())))
 }
 
+/// Rewrites `CHF 12.-` as `CHF 12.00` and `12,- €` as `12,00 €`, because that dash stands for zero cents. Returns `None`
+/// for other text. Without a currency, the dash remains a trailing minus.
+fn expand_zero_cents(text: &str) -> Option<String> {
+    let (before, after) = text.rsplit_once('-')?;
+    let is_digit = |character: char| character.is_ascii_digit();
+    let ends_number = before.strip_suffix(['.', ','])?.ends_with(is_digit) && !after.contains(is_digit);
+    (ends_number && currency(text).is_some()).then(|| format!("{before}00{after}"))
+}
+
 /// The unparsed part of an amount, and the signs found so far.
 struct AmountParser<'a> {
     text: &'a str,
@@ -102,12 +113,6 @@ impl<'a> AmountParser<'a> {
     }
 
     fn take_trailing_sign(&mut self) -> bool {
-        // In `CHF 12.-` and `12,- €`, the dash stands for zero cents and is not a sign.
-        let whole_amount = self.text.strip_suffix(".-").or_else(|| self.text.strip_suffix(",-"));
-        if self.take(whole_amount.filter(|rest| rest.ends_with(|last: char| last.is_ascii_digit())))
-        {
-            return true;
-        }
         // A single digit with a trailing minus, such as `2-`, is a school grade and not a negative amount.
         let rest = self.text.strip_suffix('-').filter(|rest| rest.len() > 1);
         let found = self.take(rest);
@@ -159,16 +164,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dash_after_the_decimal_separator_is_not_a_minus() {
-        for (text, expected) in [
-            ("CHF 12.-", 12.0),
-            ("Fr. 12.-", 12.0),
-            ("12,- €", 12.0),
-            ("-12.-", -12.0),
-            ("12.50-", -12.5),
-            ("12 Fr.-", -12.0),
-        ] {
-            assert_eq!(crate::number::parse_amount(text.as_bytes()), Some(expected), "{text}");
+    fn dash_after_the_decimal_separator_of_a_currency_amount_is_not_a_minus() {
+        for (text, sign, number) in [("CHF 12.-", 1.0, "12.00"), ("Fr. 1,234.-", 1.0, "1,234.00"), ("1.234,- €", 1.0, "1.234,00"), ("CHF -12.-", -1.0, "12.00"), ("CHF 12.50-", -1.0, "12.50"), ("12.-", -1.0, "12.")] {
+            assert_eq!(strip_accounting_notation(text), Some((sign, number.to_owned())), "{text}");
         }
     }
 

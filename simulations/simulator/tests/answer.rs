@@ -61,7 +61,7 @@ fn query_answer_is_recomputed_from_evidence() {
     let run = outcome.evidence.write(&out.path().join("run")).unwrap();
     let output = verify(out.path(), None).unwrap().to_string();
     for part in
-        ["1 of 1 certified", "for each port (EWR, JFK): the number of rows", "95 % interval"]
+        ["1 of 1 certified", "grouped by port (EWR, JFK): the number of rows", "95 % interval"]
     {
         assert!(output.contains(part), "{part}: {output}");
     }

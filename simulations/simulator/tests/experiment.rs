@@ -117,8 +117,8 @@ fn each_cell_is_trained_once_and_is_independent_of_parallelism() {
 #[test]
 fn toggling_per_agency_scores_replaces_cached_results() {
     let dir = tempfile::tempdir().unwrap();
-    let rows = (0..60).map(|row| format!("{},1,0,{},{}\n", row % 2, row % 3, row % 2));
-    let table = format!("x1,x2,x3,x4,y\n{}", rows.collect::<String>());
+    let rows = (0..60).map(|row| format!("{},1,0,{},red,{}\n", row % 2, row % 3, row % 2));
+    let table = format!("x1,x2,x3,x4,kind,y\n{}", rows.collect::<String>());
     let data = dir.path().join("tables");
     for agency in ["north", "east", "south", "west", "isle"] {
         std::fs::create_dir_all(data.join(agency)).unwrap();

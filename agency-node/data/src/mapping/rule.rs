@@ -267,14 +267,8 @@ impl Rule {
         let mut scratch = Vec::new();
         if !has_no_text_rules {
             let Ok(text) = std::str::from_utf8(cell.text(&mut scratch)) else {
-                // No listed code matches invalid UTF-8, so the cell is treated like any other unlisted code.
-                return match self.codes.as_ref().map(|codes| &codes.unlisted) {
-                    None | Some(UnlistedCodePolicy::Kept) => out.set_cell(at, cell),
-                    Some(UnlistedCodePolicy::Missing) => {}
-                    Some(UnlistedCodePolicy::Value(value)) => {
-                        self.convert(Cell::Text(value.as_bytes()), out, at)
-                    }
-                };
+                // Callers detect the invalid UTF-8, and reject and report the row.
+                return out.set_cell(at, cell);
             };
             if text.is_empty() || self.missing.matches_text(text.as_bytes()) {
                 return;

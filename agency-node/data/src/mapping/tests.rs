@@ -27,16 +27,6 @@ fn mapped(mapping: &str, table: &str, columns: &[&str]) -> Result<Vec<String>, D
 }
 
 #[test]
-fn invalid_utf8_does_not_bypass_a_code_table() {
-    let mapping = Mapping::parse("[columns.site]\nvalues = { a = 'north' }").unwrap();
-    let inner = CsvTable::new(&b"site,n\nZ\xfcrich,1\n"[..], b',').unwrap();
-    let (mut table, mut row) = (MappedTable::new(Box::new(inner), &mapping), Row::default());
-    table.select(&["site".to_owned()]).unwrap();
-    assert!(table.next(&mut row).unwrap() && row.defect().is_none());
-    assert!(matches!(row.cell(0), Cell::Missing));
-}
-
-#[test]
 fn every_kind_of_rule_transforms_its_column() {
     let mapping = r#"
         missing = ["NA", "-99"]

@@ -26,7 +26,7 @@ pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
         return None;
     }
     let note = downgrade_note(
-        &format!("the software of {} is older than the aggregator's", short_list(&older_agencies)),
+        &format!("the software of {} is older", short_list(&older_agencies)),
         spec,
         &limited_spec,
     );

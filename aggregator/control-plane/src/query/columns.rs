@@ -202,7 +202,8 @@ pub fn bounds(card: &DatasetCard, name: &str) -> Option<(f64, f64)> {
         (ColumnType::Numbers, Some(number)) => Some((number.min, number.max)),
         (ColumnType::Codes, _) => {
             let values = column.category.iter().flat_map(|category| &category.values);
-            min_max(values.filter_map(|value| parse_code(value)))
+            let values = normalise_decimal_commas(values.map(|value| value.trim()).collect());
+            min_max(values.iter().filter_map(|value| parse_code(value)))
         }
         (ColumnType::Days, _) => {
             days(column).map(|(first, last)| (first.days as f64, last.days as f64))

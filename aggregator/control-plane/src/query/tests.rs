@@ -122,7 +122,7 @@ fn mixed_measurement_units_cause_a_warning() {
     let message = mixed_units(&job, &entries).join("\n");
     let units =
         "delay has inconsistent units: according to the agencies' cards it is s at hp; min at ";
-    assert!(message.starts_with(units) && message.contains("with a mapping"), "{message}");
+    assert!(message.starts_with(units) && message.contains("with a column mapping"), "{message}");
     // Unread columns and agencies outside the query cause no warning.
     let count = job_for_connected(&prepare("SELECT COUNT(*) FROM flights", &entries).unwrap());
     assert!(mixed_units(&count, &entries).is_empty());

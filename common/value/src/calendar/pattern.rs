@@ -33,7 +33,7 @@ impl<'a> Pattern<'a> {
                 Err("first_year applies only to two-digit years (YY), not to YYYY")
             }
             None if !has_full_year => Err(
-                "YY may be in any century, so first_year is required: first_year = 1930 means that 30 to 99 are in \
+                "YY may be in any century, so the first year is required: first_year = 1930 means that 30 to 99 are in \
                  the 20th century, and 00 to 29 in the 21st",
             ),
             Some(year) if !(1..=9900).contains(&year) => Err("first_year must be a year like 1930"),

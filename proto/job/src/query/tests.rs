@@ -144,7 +144,7 @@ fn validation_reports_all_errors_together() {
             }),
         ),
         (
-            "ascending order",
+            "sorted by name",
             problems(&|spec| {
                 spec.tables[0].moments.push(moments(&["y", "x"], &[[1, 1]]));
             }),

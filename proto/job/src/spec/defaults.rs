@@ -100,7 +100,7 @@ mod tests {
         }
         assert_eq!(plan(&job_with_agencies(3)).thresholds.u_min, 3);
         let two = JobSpec::from_toml(&job_with_agencies(2)).unwrap_err().to_string();
-        assert!(two.contains("agencies: 2 ") && two.contains("add 1 more"), "{two}");
+        assert!(two.contains("the job lists 2:") && two.contains("add 1 more"), "{two}");
     }
 
     #[test]

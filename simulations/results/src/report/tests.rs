@@ -251,6 +251,13 @@ fn the_page_is_self_contained_and_safe() {
 }
 
 #[test]
+fn learning_curve_title_reports_a_worsening_metric() {
+    let mut summary = example();
+    summary.learning_curve[0].auc = Some(1.0);
+    assert!(page(&summary, &example_job_log()).contains("falls from 1.000"));
+}
+
+#[test]
 fn regression_report_shows_squared_error_and_no_accuracy() {
     let page = page(&regression_example(), &example_job_log());
     for text in [

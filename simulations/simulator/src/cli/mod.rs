@@ -30,7 +30,7 @@ pub use tables::TablesArgs;
 
 const EXIT_CODES: &str = "Exit codes:
   0  done, and all checks passed
-  1  an input is missing or invalid, or an operation failed; the message says what to do
+  1  missing or invalid input, or a failed operation; see the error message
   2  the command line is wrong
   3  evidence was refused: modified, incomplete or from another job
 

@@ -79,9 +79,9 @@ async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level
         (json!({"sub": "2", "email_verified": false}), "give one to the subject 2"),
         (json!({"sub": "2", "email_verified": null}), "give one to the subject 2"),
         (json!({"sub": "2", "email": "bob@example.gov"}), "give one to bob@example.gov"),
-        (json!({"acr": "level-1"}), "is level-2 or level-3"),
-        (json!({"acr": null}), "is level-2 or level-3"),
-        (json!({"hd": "example.com"}), "is example.gov"),
+        (json!({"acr": "level-1"}), "to be level-2 or level-3"),
+        (json!({"acr": null}), "to be level-2 or level-3"),
+        (json!({"hd": "example.com"}), "to be example.gov"),
     ] {
         sign_in(changes).await.assert_refused(expected);
     }
