@@ -51,8 +51,8 @@ const SECTIONS: &[Section] = &[
     (
         "Check models and privacy",
         &[
-            ("model", "Export, release, verify and examine models; pin pretrained ones"),
-            ("privacy", "Calculate noise and epsilon, check statements, run the audit"),
+            ("model", "Export, release and verify models; pin a base model's version"),
+            ("privacy", "Compute noise and epsilon, check statements, test the DP code"),
         ],
     ),
     (

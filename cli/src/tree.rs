@@ -124,7 +124,8 @@ mod tests {
         for program in Program::ALL {
             for original in program.command().get_subcommands() {
                 let name = original.get_name();
-                // This command is internal: only cluster workers run it, as `simulate trainer`.
+                // This command is internal: only the remote workers of a distributed simulation run it, as
+                // `simulate trainer`.
                 if name == "trainer" {
                     continue;
                 }

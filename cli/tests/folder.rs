@@ -27,7 +27,7 @@ fn command(folder: &Path, arguments: &str) -> Command {
     command
 }
 
-/// Returns the error output of a run, or an empty string if it succeeds.
+/// Returns a run's stderr, and asserts that it contains an error message exactly if the run failed.
 fn run_stderr(folder: &Path, arguments: &str) -> String {
     let output = command(folder, arguments).output().unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();

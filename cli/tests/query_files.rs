@@ -188,8 +188,8 @@ fn unusual_date_formats_are_resolved_by_options() {
     );
 }
 
-/// Ambiguous cells are reported, and so are rows of only delimiters unless they are at the end of the file. A cell that
-/// is not a date never satisfies a comparison with a date.
+/// Ambiguous cells are reported. Rows that contain only delimiters are reported too, except at the end of the file. A
+/// cell that is not a date never satisfies a comparison with a date.
 #[test]
 fn cells_of_an_unexpected_type_are_reported() {
     let date_filter_sql = "SELECT COUNT(*) AS n FROM t WHERE x >= '2024-03-11'";

@@ -55,10 +55,10 @@ pub fn path(program: Program) -> PathBuf {
     checked.entry(program).or_insert_with(|| build_if_stale(program)).clone()
 }
 
-/// The folder that has all programs of a federation, and `simulate`.
+/// Returns the folder that contains `aggregator`, `agency-node` and `simulate`.
 ///
 /// # Panics
-/// If they lie in several folders.
+/// If the programs are in different folders.
 pub fn folder() -> PathBuf {
     let programs = [Program::Aggregator, Program::AgencyNode, Program::Simulate].map(path);
     let folder = programs[0].parent().expect("programs lie in a folder");

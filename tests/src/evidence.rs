@@ -65,8 +65,8 @@ impl Evidence {
         round.survivors.iter().any(|s| s == agency)
     }
 
-    /// Returns the number of each round whose sum lacks this agency, and whether the agency was invited to any attempt
-    /// of that round.
+    /// For each round whose sum lacks this agency, returns the round's index and whether the agency was invited to any
+    /// attempt of that round.
     pub fn rounds_without(&self, agency: &str) -> Vec<(u32, bool)> {
         let missed_rounds = self.rounds.iter().filter(|r| !self.survived(agency, r));
         let aborts: Vec<AbortEntry> = bodies(&self.entries, KIND_ABORT);

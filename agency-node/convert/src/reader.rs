@@ -1,4 +1,4 @@
-//! Runs `read.py` in a Python that has pyreadstat, and parses what it writes.
+//! Runs `read.py` with a Python interpreter that has pyreadstat, and parses the script's output.
 
 use std::collections::BTreeMap;
 use std::fs::File;

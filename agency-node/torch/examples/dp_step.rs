@@ -101,7 +101,7 @@ fn measure(
     Ok(())
 }
 
-/// Milliseconds of each repeat, after two warm-up steps.
+/// Runs two warm-up steps, and returns the duration of each further step in milliseconds.
 fn step_times_ms(
     repeats: usize,
     mut step: impl FnMut() -> Result<usize, Failure>,

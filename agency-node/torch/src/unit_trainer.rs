@@ -1,5 +1,5 @@
-//! A single [`Trainer`] implementation, shared by all families of networks whose gradients are clipped per privacy unit
-//! by [`TrainerCore`].
+//! The [`Trainer`] implementation for all network families whose gradients are clipped per privacy unit by
+//! [`TrainerCore`].
 //!
 //! A [`Family`] converts rows to tensors and interprets the outputs; this module has the shared logic. Parameters are
 //! loaded from the flat slice on every call, and no trained state persists between calls.

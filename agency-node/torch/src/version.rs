@@ -9,7 +9,7 @@ fn loaded_version() -> (u64, u64) {
     unsafe extern "C" {
         fn aoti_torch_abi_version() -> u64;
     }
-    // SAFETY: a function of libtorch's C interface without arguments, which returns a constant.
+    // SAFETY: this function of libtorch's C interface takes no arguments and returns a constant.
     let version = unsafe { aoti_torch_abi_version() };
     // The top byte is the major version, and the next byte the minor version.
     (version >> 56, version >> 48 & 0xff)

@@ -18,7 +18,8 @@ pub struct Rows<'a> {
 }
 
 /// Feature rows with one label each. A label is 1.0 or 0.0 for a binary model, and otherwise a class index or the
-/// encoding that [`Target`](crate::Target) describes. A label of a count model consists of two numbers.
+/// encoding that [`Target`](crate::Target) describes. In a model that predicts counts, each label consists of two
+/// numbers.
 ///
 /// A *unit* is a privacy unit, whose gradient is clipped as a whole: one record or, if the batch has unit lengths,
 /// consecutive records of one person.

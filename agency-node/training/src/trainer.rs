@@ -51,8 +51,8 @@ pub trait Trainer: Send {
     /// Number of parameters.
     fn dimension(&self) -> usize;
 
-    /// Number of values in the vector that a sum over records returns. It equals the number of parameters unless rounds
-    /// sum something other than gradients.
+    /// Length of the vector that is summed over records. It equals the number of parameters unless rounds sum something
+    /// other than gradients.
     fn sum_len(&self) -> usize {
         self.dimension()
     }

@@ -46,8 +46,8 @@ struct ProjectVisibility {
     projects: Vec<StoredProject>,
 }
 
-/// The jobs hidden from a viewer. Load this after the jobs to be filtered, because it covers only jobs that exist by
-/// then.
+/// The jobs hidden from a viewer. Load the jobs first and this set afterwards, because the set omits jobs that are
+/// submitted later.
 #[derive(Debug, Default)]
 pub struct JobVisibility {
     hidden: BTreeSet<String>,

@@ -35,10 +35,10 @@ pub struct Snapshot {
     /// The reason for each exclusion from the job, by roster index.
     #[serde(default)]
     pub excluded: BTreeMap<u16, String>,
-    /// The number of protocol violations, by roster index.
+    /// Each node's number of strikes (protocol violations), by roster index. Nodes without a strike have no entry.
     #[serde(default)]
     pub evictions: BTreeMap<u16, u8>,
-    /// The history that determines the kind of the next attempt.
+    /// The history that determines whether the next attempt is whole-cohort, dropout-tolerant or empty.
     #[serde(default, skip_serializing_if = "AttemptPolicy::is_initial")]
     pub attempt_policy: AttemptPolicy,
 }

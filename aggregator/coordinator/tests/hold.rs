@@ -72,7 +72,7 @@ fn hold_postpones_the_key_agreement() {
     assert!(is_complete(&f), "{:?}", f.finished);
 }
 
-/// After the first round two agencies leave, the job is held, and they come back.
+/// Returns a federation in which two agencies left after the first round and reconnected while the job was held.
 fn held_while_two_are_away() -> Federation {
     let mut f = Federation::new();
     f.connect_all();

@@ -18,7 +18,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(3 * 3600);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long startup waits to write the marker object that ties a new object store to this aggregator's database. After
-/// a timeout, the marker is written before the first other object.
+/// a timeout, the marker is written before any other object is stored.
 const BIND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Validates that the configured object store, or its absence, matches what the database expects. Returns whether the

@@ -86,7 +86,8 @@ impl Builder<'_> {
         })
     }
 
-    /// Compiles a comparison. A constant that no row can match is an error, or a remark if the query costs no budget.
+    /// Compiles a comparison. A constant that no row can match is an error. With `allows_unknown_values`, which is
+    /// meant for queries that cost no budget, such a constant only adds a remark.
     fn compare(
         &mut self,
         name: &ColumnRef,

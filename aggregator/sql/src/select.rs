@@ -147,7 +147,7 @@ fn check_clauses(select: &Select, text: &SqlText<'_>) -> Result<(), Refusal> {
         None | Some(Distinct::All) => {}
         Some(_) => {
             let problem =
-                "SELECT DISTINCT: use GROUP BY, which shows each value that enough rows have";
+                "SELECT DISTINCT: use GROUP BY, which shows each value that occurs in enough rows";
             return refuse(text.keyword_location(Keyword::DISTINCT), problem);
         }
     }

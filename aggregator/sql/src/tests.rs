@@ -125,7 +125,7 @@ fn case_quoting_and_comments_do_not_change_the_query() {
 }
 
 #[test]
-fn unit_bin_width_is_suggested_as_plain_floor() {
+fn bin_width_of_one_is_suggested_as_floor_without_a_divisor() {
     let hour = Kind::Number { min: 0.0, max: 20.0, values: None };
     let parsed = ParsedQuery::parse("SELECT hour, COUNT(*) FROM f GROUP BY hour").unwrap();
     let refusal = parsed.compile(&Schema::new([("hour".to_owned(), hour)]), &Options::default());

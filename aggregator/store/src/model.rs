@@ -45,8 +45,8 @@ pub struct Person {
     pub revoked_at: Option<i64>,
 }
 
-/// A certificate that is about to be issued, or one that a member has presented and that an agency's own certificate
-/// authority issued.
+/// A certificate to be stored: either one that is about to be issued, or one from an agency's own certificate authority
+/// that a member has presented.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewCertificate {
     /// The member who holds the certificate.

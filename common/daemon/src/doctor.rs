@@ -115,7 +115,7 @@ impl Report {
     }
 
     /// Returns false and adds a problem if this user may not read the data directory, which would otherwise look empty.
-    /// `doctor` is the `doctor` command line, which the fix suggests running again as the directory's owner.
+    /// The suggested fix is to run the command line in `doctor` as the directory's owner.
     pub fn check_access(&mut self, data_dir: &Path, doctor: &str) -> bool {
         let is_denied = std::fs::read_dir(data_dir)
             .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);

@@ -58,7 +58,7 @@ impl Node {
         write_secret(&path, token)?;
         let file = path.to_string_lossy();
         let outcome = run(&["enrol", "--aggregator", aggregator, "--token-file", &file]);
-        // Remove the file, although a used token is no longer valid.
+        // A used token is no longer valid, but remove its file anyway.
         fs::remove_file(&path)
             .with_context(|| format!("cannot remove the token file {}", path.display()))?;
         Ok(outcome)

@@ -77,8 +77,8 @@ fn measure(effort: &Effort, with_measurement: bool) -> Result<(), String> {
     Ok(())
 }
 
-/// Calls the closure `once` for a warm-up, and then `repeats` more times. Returns the nanoseconds per sample of each
-/// timed run, in ascending order.
+/// Runs the closure once to warm up, and then `repeats` more times. Returns the nanoseconds per sample of each timed
+/// run, in ascending order.
 fn timed(
     repeats: usize,
     samples: usize,

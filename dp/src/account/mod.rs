@@ -4,7 +4,8 @@
 //! An account uses two accounting methods. The first is Gaussian differential privacy ([`GaussianLimit`]), which
 //! overcharges jobs with sampling rates of at least 0.1 by about one percent, and other jobs by more. The second is
 //! Renyi divergence at one order, which is tighter for very many small jobs. A job fits if its cost is within the
-//! remaining budget under at least one method. Once a job fits only the second, the first is permanently exhausted.
+//! remaining budget under at least one method. Once the account's spending fits only under Renyi accounting, the
+//! Gaussian limit is permanently exhausted.
 //!
 //! The combination is also a privacy filter: its guarantee holds even if jobs are chosen adaptively. Let A be the event
 //! that all spending stays within the first method's limit. Any event E splits into `E and A` and `E and not A`; in the

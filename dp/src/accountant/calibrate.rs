@@ -9,13 +9,13 @@ use crate::error::{DpError, check_range};
 /// Relative width at which the bisection stops.
 const BISECTION_TOLERANCE: f64 = 1e-7;
 
-/// Noise multiplier z, rounded upwards, so that `fixed` plus `steps` releases at sampling rate `q`
-/// cost at most `target_epsilon` at `delta`.
+/// Returns the smallest noise multiplier z, rounded upwards, at which `fixed` plus `steps` releases at sampling rate
+/// `q` cost at most `target_epsilon` at `delta`.
 ///
 /// `fixed` is the Renyi DP curve of the job's releases whose noise does not depend on z, such as the release of the
-/// feature statistics; `correction` is what each step costs on top of its Gaussian part and does not depend on z
-/// ([`discrete_correction`](super::discrete_correction), or [`RdpCurve::zero`] with the default, non-compact encoding).
-/// The returned z is checked: its epsilon is at most the target.
+/// feature statistics; `correction`, which is also independent of z, is each step's cost in addition to its Gaussian
+/// part ([`discrete_correction`](super::discrete_correction), or [`RdpCurve::zero`] with the default, non-compact
+/// encoding). The returned z is checked: its epsilon is at most the target.
 ///
 /// # Errors
 /// If a parameter is outside its domain, or [`DpError::Unreachable`] if even a very large z does not

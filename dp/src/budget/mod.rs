@@ -20,7 +20,7 @@ pub use noise::Accountant;
 pub use part::Part;
 pub use running_total::RunningEpsilon;
 
-/// Probability, per job, that the masking graph or its quorums fail against the corrupt nodes that are tolerated (the
+/// Probability, per job, that the masking graph or its quorums fail against the tolerated number of corrupt nodes (the
 /// complete graph never fails; the sparse one is sized for a lower probability). Such an event does not depend on the
 /// data and its probability is deducted from delta once.
 pub const MASKING_FAILURE: f64 = 1.0 / (1_u64 << 40) as f64;
@@ -148,7 +148,7 @@ pub struct DeltaTerms {
     pub masking: f64,
     /// `(1 + e^epsilon)` times the cryptographic advantage.
     pub cryptography: f64,
-    /// Epsilon at which the factor `1 + e^epsilon` was taken; not below the guarantee's epsilon.
+    /// The epsilon at which the factor `1 + e^epsilon` was evaluated. It is at least the guarantee's epsilon.
     pub at_epsilon: f64,
     /// The delta that remains after the deductions. The accountant computes epsilon at this delta.
     pub remaining: f64,

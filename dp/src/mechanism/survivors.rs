@@ -15,8 +15,8 @@ use crate::error::DpError;
 use crate::noise::total_variation_bound;
 
 impl ReleaseParameters {
-    /// The same parameters calibrated for the whole cohort, with `min_survivors` as the fallback. Unchanged if that
-    /// would not lower the noise.
+    /// Returns these parameters calibrated for the whole cohort, with the previous `min_survivors` as
+    /// `fallback_survivors`. Returns them unchanged if that would not lower the noise.
     #[must_use]
     pub fn for_whole_cohort(self) -> Self {
         if self.noise != NoiseScope::Distributed || self.min_survivors >= self.cohort {

@@ -33,7 +33,7 @@ fn every_bit_of_the_uniform_number_counts() {
         let u = (1 << 52) - k;
         assert_eq!([u - 1, u].map(|u| round_one(-x, 1.0, 10.0, u)), [0, -1], "{k}");
     }
-    // Test integers, and halves above even and odd integers, where rounding to the nearest integer is a tie.
+    // Test integers, and values `n + 0.5` for even and odd `n`, which are ties when rounding to the nearest integer.
     for (x, at_smallest_uniform, at_largest_uniform) in
         [(0.0, 0, 0), (-3.0, -3, -3), (2.5, 3, 2), (3.5, 4, 3), (-2.5, -2, -3)]
     {

@@ -137,7 +137,8 @@ fn format_1_statement_verifies_under_its_own_assumptions() {
     assert!(epsilon(&old) < epsilon(&new));
 }
 
-/// Statements with loss distributions and held-out units also round-trip and detect tampering.
+/// Statements that use the privacy loss distribution (PLD) accountant and held-out units also round-trip, and
+/// verification detects tampering with them.
 #[test]
 fn pld_statement_has_lower_epsilon_and_detects_tampering() {
     let base_job = job();

@@ -125,8 +125,8 @@ pub fn sum_units(
         }
     }
     flush(&mut group);
-    // Keep the compiler from skipping the units that fail the analysis' row filter, which would make the running time
-    // depend on the row filter.
+    // Discarded units are those that fail the analysis' row filter. Keep the compiler from skipping them, so that the
+    // running time does not depend on the filter.
     std::hint::black_box(discarded);
     total
 }

@@ -13,7 +13,7 @@ use crate::Job;
 /// Format version.
 const VERSION: u32 = 1;
 
-/// An agency's statement of the dataset and approval with which it takes part in a job.
+/// An agency's statement of which dataset it uses in a job and how it approved the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SourceStatement {

@@ -38,7 +38,7 @@ impl LaneBits {
         self.0 <= 16
     }
 
-    /// Bytes of `lanes` packed lanes.
+    /// Returns the packed size in bytes of the given number of lanes.
     #[must_use]
     pub const fn packed_bytes(self, lanes: usize) -> usize {
         (lanes * self.0 as usize).div_ceil(8)

@@ -192,7 +192,7 @@ fn swapped_slots_are_complained_about_by_both_holders() {
 /// A dealer cheats all holders while a node is missing. The attempt aborts, but the dealer is still identified so that
 /// the next attempt can exclude it.
 #[test]
-fn bad_parcels_to_many_name_the_dealer_although_the_attempt_ends() {
+fn dealer_that_cheats_many_holders_is_identified_even_if_the_attempt_aborts() {
     let mut cluster = common::attack::cluster();
     let identity = cluster.identities[2].clone();
     let vectors = cluster.vectors(3);

@@ -223,7 +223,7 @@ fn the_aggregator_refuses_bad_encapsulations_and_goes_on() {
 }
 
 #[test]
-fn aggregator_rejects_forged_or_conflicting_confirmations() {
+fn aggregator_rejects_forged_or_conflicting_epoch_done_messages() {
     let mut setup = Setup::new(four_node_thresholds());
     let (one, party) = (NodeIndex(1), Party::Node(NodeIndex(1)));
     let early = EpochDone {
@@ -299,7 +299,7 @@ fn epoch_deadline_drops_silent_nodes_or_aborts() {
     let Some(ServerOutput::Aborted(abort)) = out.last() else { panic!("expected an abort") };
     assert_eq!((abort.reason, abort.have, abort.need), (AbortReason::TooFewInEpoch, 1, 3));
 
-    // One node fails to confirm. It is notified, and the epoch completes without it.
+    // One node does not send `EpochDone`. It is notified, and the epoch completes without it.
     let mut setup = Setup::new(four_node_thresholds());
     for (node, (state, kems)) in (0u16..).zip(setup.kems()) {
         let (_, done) = state.on_kems(&kems).unwrap();

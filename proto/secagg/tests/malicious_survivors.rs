@@ -377,8 +377,8 @@ fn no_two_manifests_can_both_find_a_quorum() {
     }
 }
 
-/// The aggregator sends two different upload grants. Nodes refuse to sign a manifest that is based on the grant that
-/// they did not receive.
+/// The aggregator sends two different upload grants. Nodes refuse to sign a manifest based on a grant other than the
+/// one they received.
 #[test]
 fn inconsistent_grants_are_detected_at_the_manifest() {
     let mut cluster = cluster();

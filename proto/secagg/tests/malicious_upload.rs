@@ -1,6 +1,6 @@
 //! Malicious uploads: too short, too long, endless, out of order, out of turn, or masked for the wrong node set. The
 //! sender is evicted, its vector is excluded, and the other nodes complete the round. The last argument of
-//! `assert_cheater_evicted` states whether the vector is in the sum, which it is only if the sender cheated after a
+//! `assert_cheater_evicted` states whether the vector is in the sum. It stays there only if the sender cheated after a
 //! complete upload.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests may panic")]

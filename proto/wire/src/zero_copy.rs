@@ -53,8 +53,8 @@ mod tests {
     #[test]
     fn split_encoding_matches_protobuf_without_copying() {
         let secagg = |length| Secagg { job_hash: vec![3; 32], frame: vec![7; length].into() };
-        // A varint length grows to two bytes at 128. That affects the payload from 128 bytes, and the enclosing
-        // `Secagg` message, which is 36 bytes longer, from a payload of 92 bytes.
+        // A varint length grows to two bytes at 128. The enclosing `Secagg` message is 36 bytes longer than the
+        // payload, so the boundary cases are payloads of 92 and 128 bytes.
         let frames =
             [0, 1, 91, 92, 127, 128, 213_035].map(|length| Some(Frame::Secagg(secagg(length))));
         for frame in frames.into_iter().chain([None, Some(Frame::Idle(Idle { text: "a".into() }))])

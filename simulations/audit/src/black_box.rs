@@ -65,8 +65,8 @@ impl SortedWorlds {
         Self { without_canary: sorted(without_canary), with_canary: sorted(with_canary) }
     }
 
-    /// Returns candidate events, with thresholds at ranks 1, 2, 3, ... from either end of either world, with growing
-    /// steps between the ranks.
+    /// Returns candidate events. Their thresholds are the projections at increasingly spaced ranks, counted from both
+    /// ends of each world.
     fn events(&self) -> Vec<Event> {
         let mut events = Vec::new();
         for values in [&self.without_canary, &self.with_canary] {

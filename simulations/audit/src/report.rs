@@ -133,13 +133,13 @@ pub const LIMITATIONS: [&str; 6] = [
      repetitions; the proof is in the accountant and its tests.",
     "The audit detects: a missing or weak noise share, a wrong standard deviation, missing or wrong clipping, a sum \
      divided by the real batch size, noise used twice, sampling that is not Poisson, biased rounding, a sampler with \
-     the wrong shape; and, in the built-in job's files, rows that affect other rows or contribute more than the sensitivity.",
+     the wrong shape; and, when auditing the built-in job, rows of generated tables that affect other rows or contribute more than the sensitivity.",
     "It does not detect: very small or rare faults (such as a leak with a probability of 1e-5), faults that its \
      canaries do not trigger, or leaks through timing, memory or a process's other output.",
     "It uses fixed seeds, so it does not test the operating system's randomness. It examines vectors before masking, \
      so it tests neither the masks nor the set of survivors.",
     "Its records are generated within the job's bounds. No agency's records are used, and no budget is spent.",
-    "It audits the program that it is compiled with, on the machine it runs on, and no other.",
+    "Its results apply only to this build of the program, on this machine.",
 ];
 
 impl Report {

@@ -18,7 +18,7 @@ use super::{AUDIT_DELTA, CONFIDENCE, Effort, SIGNIFICANCE_PER_CHECK};
 /// A noise multiplier small enough that the noisy sum is close to the true sum.
 pub(super) const FAINT_NOISE_MULTIPLIER: f64 = 0.02;
 
-/// Number of background records beside the canary.
+/// Number of background records, which are the records other than the canary.
 pub(super) const BACKGROUND_RECORDS: usize = 8;
 
 /// The context shared by all checks.
@@ -279,7 +279,8 @@ impl Runner<'_> {
         Ok(Check::within(format!("sensitivity.{background}"), measured, None, at_most, description))
     }
 
-    /// Makes the releases of both worlds and projects them onto the canary's direction.
+    /// Runs the mechanism repeatedly in both worlds, and projects each noisy sum onto the direction of the canary's
+    /// gradient.
     fn project_releases(
         &mut self,
         setting: &mut Setting,

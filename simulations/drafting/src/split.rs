@@ -26,8 +26,8 @@ pub(super) fn agencies(site: Option<&Column>, rows: u64) -> Result<Vec<String>, 
     site.map_or_else(|| Ok(numbers.map(|number| format!("a{number:03}")).collect()), sites)
 }
 
-/// Returns an agency name for each value of `site` that `SITE_LIMITS` admits, or for every value if it admits fewer
-/// than three.
+/// Returns an agency name for each of the largest sites, within `SITE_LIMITS`. If fewer than three sites have enough
+/// rows, every site becomes an agency.
 fn sites(site: &Column) -> Result<Vec<String>, String> {
     let site_values = site.by_frequency();
     if site_values.len() > MAX_SITE_VALUES {

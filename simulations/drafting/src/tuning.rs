@@ -60,7 +60,7 @@ pub(super) fn draft(
     Ok((draft, site.map(|site| site.name), decisions))
 }
 
-/// The columns that hold a JSON list of objects in one of the first rows.
+/// The columns that hold a JSON list of objects in at least one of the first 100 rows.
 fn conversation_columns(table: &mut TextTable<'_>) -> Result<Vec<String>, SimulationError> {
     const SAMPLED_ROWS: usize = 100;
     let mut is_list = vec![false; table.names().len()];

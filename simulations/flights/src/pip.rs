@@ -124,7 +124,7 @@ fn download_failure_message(package: &Package, output: &str) -> String {
          {output}\n\
          If this machine reaches packages through an index mirror, set PIP_INDEX_URL to the mirror's simple index \
          (or PIP_FIND_LINKS to a folder with the files) and run the same command again; behind a proxy set \
-         HTTPS_PROXY, for a private certificate authority PIP_CERT.",
+         HTTPS_PROXY, and for a private certificate authority set PIP_CERT.",
         package.requirement()
     )
 }
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wheel_never_depends_on_the_local_python() {
+    fn wheel_selection_is_independent_of_the_local_python() {
         let line = text(&WHEEL);
         for pin in ["--python-version 3.11", "--abi cp311", "--platform manylinux_2_28_x86_64"] {
             assert!(line.contains(pin), "{line}");

@@ -121,7 +121,7 @@ fn generate_corpus(
 pub fn job_snippet(spec: &TokenizerSpec, out: &Path) -> String {
     let TokenizerSpec::File { sha256, vocabulary } = spec else { return String::new() };
     format!(
-        "[data.text.tokenizer]\nkind = \"file\"                        # {}, in every node's assets\n\
+        "[data.text.tokenizer]\nkind = \"file\"                        # every node needs {} in its assets\n\
          sha256 = \"{sha256}\"\nvocabulary = {vocabulary}",
         out.display()
     )

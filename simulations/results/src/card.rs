@@ -22,8 +22,9 @@ pub fn build(replayed: &Replay) -> Result<ModelCard, SimulationError> {
     let mut card = card.map_err(|e| SimulationError::evidence("model card", e))?;
     card.warning =
         replayed.job.manifest().is_simulated().then(|| card.simulation_warning().to_owned());
-    // A simulation without masks or noise may take sums over subsets of the agencies (a cohort, or groups). The
-    // evidence does not record the minimum size of these subsets, so the card claims no minimum.
+    // A simulation without masks or noise may take sums over subsets of the agencies (a sampled cohort, or the groups
+    // into which a defence divides them). The evidence does not record the minimum size of these subsets, so the card
+    // claims no minimum.
     if replayed.job_log.unmasked && replayed.job.plan().privacy.is_none() {
         card.silos.min_survivors = 0;
     }

@@ -2,7 +2,7 @@
 //!
 //! The job log is written by the aggregator, which is an adversary and could omit attempts. The claims therefore use
 //! the maximum number of attempts that the plan lets nodes charge. The job log must not show more attempts than that;
-//! the attempts that it does show are reported in the summary.
+//! the logged attempts are reported in the run's `Summary`, not in the statement.
 
 use std::path::Path;
 

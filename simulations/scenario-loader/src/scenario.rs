@@ -294,7 +294,7 @@ impl Scenario {
             let (message, folder) = (error.to_string(), folder.display().to_string());
             if message.contains(&folder) {
                 return SimulationError::Data(format!(
-                    "the tokenizer and base model that the job names are looked for in {folder}, which is not a \
+                    "the job's tokenizer and base model are expected in {folder}, which is not a \
                      folder: put them there, or name another folder with --assets"
                 ));
             }

@@ -181,8 +181,8 @@ fn invalid_settings_are_reported_before_training() {
     assert!(!dir.path().join("cells").exists());
 }
 
-/// Settings under which training overflows: a huge learning rate with four hidden layers. Callers close the
-/// `model.hidden` list.
+/// Settings under which training overflows: a huge learning rate with four hidden layers. The `model.hidden` list lacks
+/// its closing bracket, so that callers can append further values.
 const DIVERGES: &str =
     "mode = \"none\"\nrounds = 3\nlearning_rate = 1e30\nmodel.hidden = [[8, 8, 8, 8]";
 

@@ -1,7 +1,7 @@
 //! Checks that the programs accept the commands in the documentation.
 //!
-//! For every command line in a code fence: the program has this subcommand, and its help has every
-//! `--option` that is used. Nothing is run but `--help` and the README's Python example.
+//! For every command line in a code fence, the subcommand must exist and its help must list every `--option` that is
+//! used. Only `--help` and the README's Python example are run.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 

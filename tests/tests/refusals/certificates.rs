@@ -1,4 +1,4 @@
-//! Tests of foreign and expired certificates, and of a key file that other users can read.
+//! Tests of certificates that are expired or from another federation, and of a key file that other users can read.
 
 use std::fs;
 use std::path::Path;

@@ -16,7 +16,8 @@ use tributary_tests::eventually;
 
 const AGENCIES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-/// Timeout, far longer than a lease and a node's timeouts, because these tests assert no durations.
+/// Timeout for each wait. It can be far longer than a lease or a node's timeouts, because these tests do not check how
+/// long recovery takes.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A cluster of two aggregator processes. Half of the nodes try to connect to one process first, and half to the other.
@@ -69,7 +70,7 @@ impl TestCluster {
         self.federation.owner(job).unwrap().unwrap()
     }
 
-    /// Cancels a job and verifies that its evidence is a single history with every round's sum.
+    /// Cancels a job and verifies that its evidence forms one history without forks and contains every round's sum.
     fn verify(&self, job: &str) {
         let (aggregator, out) = (&self.federation.aggregator, self.root.path().join(job));
         // The job may already have ended.

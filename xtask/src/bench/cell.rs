@@ -19,7 +19,7 @@ use crate::support::command::describe;
 use crate::support::repo::Repo;
 use crate::support::{interrupt, ui};
 
-/// Timeout of a cell, longer than any takes on a slow machine.
+/// Timeout for one cell. No cell takes this long, even on a slow machine.
 const TIMEOUT: Duration = Duration::from_secs(40 * 60);
 
 /// One invocation of a benchmark program.

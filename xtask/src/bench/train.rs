@@ -22,7 +22,7 @@ const MODELS: [&str; 2] = ["1m", "25m"];
         Results: target/bench/train.json, maps by model: `tokens_per_second` without privacy,\n\
         `private_tokens_per_second` with per-sequence gradient clipping, and with --peers\n\
         `pytorch_tokens_per_second`, `opacus_tokens_per_second` (ghost clipping) and\n\
-        `opacus_hooks_tokens_per_second` (its default)."
+        `opacus_hooks_tokens_per_second` (Opacus's default mode)."
 )]
 pub struct TrainArgs {
     /// Also measure PyTorch and Opacus. The first run downloads them from PyPI (several gigabytes).

@@ -121,7 +121,8 @@ impl Package {
     }
 }
 
-/// The module of end-to-end tests that a file belongs to, such as `training::queue`. A data file belongs to its folder.
+/// The module of end-to-end tests that a file belongs to, such as `training::queue`. A data file belongs to the module
+/// of its folder.
 fn end_to_end_module(file: &Path) -> Option<String> {
     let relative_path = file.strip_prefix(END_TO_END_FOLDER).ok()?.to_str()?;
     let module = match relative_path.strip_suffix(".rs") {
@@ -171,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_belongs_to_the_innermost_crate_and_its_tests_to_no_dependant() {
+    fn changed_file_selects_its_innermost_crate_and_changed_tests_select_no_dependants() {
         assert_eq!(crates(&["sim/program/src/main.rs"]), ["program"]);
         assert_eq!(crates(&["dp/tests/oracle.rs"]), ["dp"]);
         assert!(crates(&["dp-notes.md", "simulations/a.rs", "README.md"]).is_empty());

@@ -12,7 +12,7 @@ use crate::support::ui;
 /// The aggregator, the node daemon, and the researchers' tool, which evaluates a finished run.
 const PROGRAMS: [&str; 3] = ["aggregator", "agency-node", "simulate"];
 
-/// Returns the programs' folder. Without `folder`, builds them first, with cargo's progress on the terminal.
+/// Returns the programs' folder. If `folder` is `None`, builds the programs first and shows cargo's progress.
 pub fn find_or_build(repo: &Repo, folder: Option<&Path>, profile: Profile) -> Result<PathBuf> {
     if let Some(folder) = folder {
         return in_folder(folder);

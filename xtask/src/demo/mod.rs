@@ -1,9 +1,8 @@
 //! `cargo xtask demo`: a whole federation of real processes on this machine.
 //!
-//! It does by command line what operators would do: sets up an aggregator, enrols ten agency
-//! nodes with one-time tokens, registers each agency's data, submits the job, watches the rounds,
-//! kills one node without warning and brings it back, and collects the results. It knows the
-//! binaries' command lines and reads their JSON; it uses none of their code.
+//! The demo runs the commands that operators would run: it sets up an aggregator, enrols ten agency nodes with one-time
+//! tokens, registers each agency's data, submits the job, watches the rounds, kills one node without warning and brings
+//! it back, and collects the results. It calls the programs and reads their JSON output, but links none of their code.
 
 pub mod binaries;
 mod crash_schedule;

@@ -43,7 +43,7 @@ impl Output {
         &self.0
     }
 
-    /// A file or folder in it.
+    /// Returns the path of an entry in the results folder.
     pub fn path(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }

@@ -21,7 +21,8 @@ pub fn make(repo: &Repo, profile: Profile, out: &Path) -> Result<PathBuf> {
     pip.args(["-m", "pip", "wheel", "--no-deps", "--no-input", "--disable-pip-version-check"]);
     pip.arg("--wheel-dir").arg(&work).arg(repo.root()).current_dir(repo.root());
     pip.env("TRIBUTARY_PROFILE", profile.name()).env_remove("LIBTORCH");
-    // Development wheels skip compression. Release wheels are tagged with the C library that they need.
+    // Development wheels skip compression. Release wheels are tagged with the oldest libc version that they support, as
+    // PyPI requires.
     let arguments = match profile {
         Profile::Dev => "--compression-method stored",
         Profile::Release => "--compatibility pypi",

@@ -15,8 +15,8 @@ use crate::support::repo::Repo;
 /// Environment variable that names the browser for the web tests.
 const BROWSER_VARIABLE: &str = "TRIBUTARY_CHROMIUM";
 
-/// Installs the tools that only `--all` needs: Chromium (for the web tests), Node.js, promtool, Helm, R and an S3
-/// server.
+/// Installs the tools that only `cargo xtask test --all` needs: Chromium (for the web tests), Node.js, promtool, Helm,
+/// R and an S3 server.
 pub fn install_for_long_tests() {
     if std::env::var_os(BROWSER_VARIABLE).is_none() && !runs("chromium", &["--version"]) {
         install_if_possible("Chromium, for the test of the web pages", &["chromium"]);

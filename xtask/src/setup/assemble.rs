@@ -83,8 +83,8 @@ fn link_stub(lib: &Path) -> Result<()> {
     capture(&mut command).map(drop).context("cannot link the stub libtorch.so")
 }
 
-/// Loads the new `libtorch.so` with every symbol resolved, so that a wrong glibc or a missing
-/// library shows now and not in the first test.
+/// Loads the new `libtorch.so` with every symbol resolved, so that a wrong glibc or a missing library is reported
+/// during set-up instead of in the first test.
 fn try_loading(lib: &Path, scratch: &Path) -> Result<()> {
     let source = "#include <dlfcn.h>\n#include <stdio.h>\n\
         int main(int c, char **v) {\n\

@@ -25,7 +25,7 @@ where
     command
 }
 
-/// Runs a build that reports in JSON, with cargo's progress on the terminal; returns its messages.
+/// Runs a build and returns cargo's JSON messages. Cargo's progress is shown on the terminal.
 pub fn build(command: &mut Command) -> Result<String> {
     let output = command
         .stderr(Stdio::inherit())
@@ -38,8 +38,7 @@ pub fn build(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Finds a built program in the messages that cargo writes with `--message-format=json`, one JSON
-/// object a line.
+/// Finds a built program in the messages that cargo writes with `--message-format=json`, one JSON object per line.
 pub fn executable(messages: &str, name: &str) -> Result<PathBuf> {
     messages
         .lines()

@@ -1,7 +1,7 @@
 //! Conversations: lists of messages, formatted by the job's chat format and tokenized as one text.
 //!
-//! One conversation is one record, and its tokens depend on that row and the job alone. The loss counts every assistant
-//! message with the end marker that follows it.
+//! One conversation is one record, and its tokens depend on that row and the job alone. The loss covers every assistant
+//! message and the end marker that follows it.
 
 use std::collections::{HashMap, HashSet};
 
@@ -224,7 +224,7 @@ impl ConversationEncoder {
         let part_of_byte: Vec<&ChatPart<'_>> =
             parts.iter().flat_map(|part| std::iter::repeat_n(part, part.text.len())).collect();
         let mark = |(token, span): (u32, std::ops::Range<usize>)| {
-            // Tokenizers that trim offsets give a token that consists of spaces an empty span, located just after those
+            // If the tokenizer trims offsets, a token that consists of spaces has an empty span just after those
             // spaces.
             let start = if span.is_empty() { span.start.saturating_sub(1) } else { span.start };
             let covered = part_of_byte.get(start..span.end).unwrap_or_default();

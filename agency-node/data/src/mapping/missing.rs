@@ -37,7 +37,8 @@ impl MissingCodes {
         self.texts.iter().any(|code| code.as_bytes() == text)
     }
 
-    /// Returns whether a cell equals a code numerically, as `-99.0` equals `-99`.
+    /// Returns whether a cell equals a code numerically, as `-99.0` equals `-99`. It may return `false` for a cell with
+    /// exactly the code's text, which [`Self::matches_text`] detects.
     pub(super) fn matches_number(&self, row: &Row, at: usize) -> bool {
         let may_match = || match row.cell(at) {
             Cell::Text(text) if self.all_integers && row.number_override(at).is_none() => {

@@ -73,7 +73,7 @@ fn sampling_is_uniform_over_rows_or_distinct_cells() {
             }
         }
     }
-    // The value is sampled with its row. The bounds scale 0, 4 and 8 to -1, 0 and 1.
+    // The sum of `x` must use the value of the sampled row. The bounds scale 0, 4 and 8 to -1, 0 and 1.
     let spec = QuerySpec { groups: Vec::new(), ..person_level_query(1, vec![mean]) };
     let table =
         ["p,a,0,0", other_persons_rows[0], "p,a,4,0", "p,a,8,0", "p,a,,0", other_persons_rows[1]];
@@ -84,7 +84,7 @@ fn sampling_is_uniform_over_rows_or_distinct_cells() {
         // row.
         let at = match sums[..] {
             [8, 4, -4] => 3,
-            // Subtract the other person's contribution, whose rows are all -1.
+            // Subtract the contribution of person q, whose scaled `x` is -1 in every row.
             [8, 0, x] => ((x + 8) / 4) as usize,
             _ => panic!("{sums:?}"),
         };

@@ -58,7 +58,7 @@ fn sums(spec: &QuerySpec, rows: &[&str]) -> Vec<i64> {
 
 /// Computes the sums with `key` as the seed of the random generator that samples each person's rows.
 pub(super) fn sums_with_key(spec: &QuerySpec, rows: &[&str], key: u64) -> Vec<i64> {
-    // A query without a per-person bound fails validation.
+    // A query with a person column fails validation if its rows per person are unlimited (`u32::MAX`).
     let is_bounded = spec.person.as_ref().is_none_or(|person| person.records < u32::MAX);
     assert_eq!(spec.validate().is_ok(), is_bounded);
     // The extra column `end` is never empty, because the reader would skip a row that consists only of separators.

@@ -123,7 +123,7 @@ impl Codes {
         }
     }
 
-    /// The texts, most frequent first.
+    /// The unlisted values with their counts, most frequent first.
     pub fn most_frequent(&self) -> Vec<(&str, u64)> {
         let mut all: Vec<(&str, u64)> = self.0.iter().map(|(t, n)| (t.as_str(), *n)).collect();
         all.sort_by(|a, b| b.1.cmp(&a.1).then(a.0.cmp(b.0)));

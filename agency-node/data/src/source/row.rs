@@ -204,7 +204,8 @@ impl Row {
         matches!(self.cells.get(at), Some(StoredCell::InvalidDate))
     }
 
-    /// Marks a number as 32-bit if it equals the 32-bit source cell from which it was derived.
+    /// Marks the cell `at` as a 32-bit float if its source, the cell `position` of `from`, is a 32-bit float with the
+    /// same value.
     pub fn keep_precision(&mut self, at: usize, from: &Self, position: usize) {
         if let (Some(StoredCell::Real(value)), Some(StoredCell::Single(source_value))) =
             (self.cells.get(at), from.cells.get(position))

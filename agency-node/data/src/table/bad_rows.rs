@@ -1,5 +1,5 @@
-//! Handling of unusable rows: an error in strict mode, for the local operator, and a skipped row in tolerant mode, for
-//! a node that runs a job.
+//! Handling of unusable rows. Strict mode reports them as errors to the local operator. Tolerant mode, which a node
+//! uses when it runs a job, skips them.
 //!
 //! A node reports to the aggregator whether it accepts a job. If one invalid cell could change that answer, a job offer
 //! with a crafted specification would be an exact query about that cell at no privacy cost. Tolerant mode therefore

@@ -1,5 +1,5 @@
-//! Tests the sensitivity bound for typed columns, whose type one row can change. Each table is written before and after
-//! the change, as programs such as pandas would write it.
+//! Tests the sensitivity bound for typed columns, in which one row can change the type of the whole column. Each table
+//! is written before and after the change, as programs such as pandas would write it.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -73,7 +73,8 @@ fn ports(rows: i64) -> Cells {
 }
 
 /// Returns the squared change of the sums between two states of a table, and asserts that every row is counted in the
-/// first state, at 4 grid steps per row. `write(false)` writes the first state and `write(true)` the second.
+/// first state. The sums are in units of 1/4, so each row adds 4 to a count. `write(false)` writes the first state and
+/// `write(true)` the second.
 fn squared_change_of_sums(
     path: &Path,
     owner_mapping: &str,

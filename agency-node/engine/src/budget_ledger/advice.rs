@@ -59,8 +59,7 @@ impl BudgetAdvice {
     }
 }
 
-/// Returns a number of releases of the job's training operation (one per round attempt) that fits the budget, found by
-/// bisection.
+/// Uses bisection to estimate how many training releases (one per round attempt) fit the budget.
 fn find_release_count(
     planned: &PlannedReleases,
     budget_fraction: impl Fn(Option<PlannedReleases>) -> f64,

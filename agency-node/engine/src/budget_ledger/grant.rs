@@ -272,7 +272,7 @@ impl Grant {
 }
 
 /// Returns the total Renyi divergence, rounded up. `lines` pairs each `GrantLine` (one kind of release) with a number
-/// of releases. It is monotonic in each count.
+/// of releases. The total never decreases when one of these numbers grows.
 pub(super) fn total_rdp<'a>(lines: impl Iterator<Item = (&'a GrantLine, u32)>) -> f64 {
     let costs: Vec<_> =
         lines.map(|(line, count)| (line.part, round_up(line.each * f64::from(count)))).collect();

@@ -33,7 +33,7 @@ impl Engine {
     }
 
     /// Returns the columns that the dataset's card hides, which no query may read. The list is empty unless the job is
-    /// a query. The query is checked against them again when the table is read.
+    /// a query. When the table is read, these columns are treated as absent.
     pub(super) fn hidden_columns(&self, spec: &JobSpec) -> Result<Vec<String>, Refusal> {
         if spec.query.is_none() {
             return Ok(Vec::new());

@@ -1,7 +1,7 @@
 //! This agency's model: the latest certified state, merged with its personalised tensors if the job has any.
 //!
-//! The model is built from the stored state of a running or finished job. A model with personalised tensors is only for
-//! this agency. This module does no file I/O.
+//! The model is built from the stored state of a running or finished job. A model with personalised tensors must not
+//! leave this agency, because those tensors contain no noise. This module does no file I/O.
 
 use tributary_job::{Job, ModelState};
 use tributary_model_files::description::ModelDescription;

@@ -197,8 +197,8 @@ impl Engine {
         forgotten
     }
 
-    /// Replies to the stored studies whose dataset is no longer registered, because the aggregator does not offer those
-    /// studies again.
+    /// Replies to the stored studies whose dataset is no longer registered. They would otherwise get no reply, because
+    /// the aggregator does not offer them again.
     fn answer_unoffered_studies(&mut self, now: &Now, out: &mut Vec<Output>) {
         let answer_if_unoffered = |(hash, study): (&String, &Study)| {
             let is_unregistered = !self.setup.datasets.contains_key(&study.dataset);

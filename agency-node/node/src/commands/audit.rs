@@ -98,7 +98,7 @@ impl Audit {
                 let at = context::now(&storage).await?.0;
                 let lost = storage.record_gap(&at, &reason, &audit::describe_account()).await?;
                 println!(
-                    "the audit log continues; it records the loss of its latest entries, up to the former head {}:{}",
+                    "events can be appended to the audit log again; a gap was recorded for the lost entries, which ended at head {}:{}",
                     lost.length, lost.hash
                 );
                 Ok(())

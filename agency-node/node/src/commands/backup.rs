@@ -291,8 +291,8 @@ async fn reconcile_ledger(
     Ok(None)
 }
 
-/// Imports the entries by which an export extends this ledger. An identical export confirms that the ledger is up to
-/// date.
+/// Imports the entries that an export has beyond the end of this ledger. An identical export confirms that the ledger
+/// is up to date.
 async fn catch_up_from_export(dir: &DataDir, storage: &Storage, file: &Path) -> anyhow::Result<()> {
     let (exported, local_lines) = (ledger::read_lines(file)?, storage.ledger_lines().await?);
     ensure!(!exported.is_empty(), "{} is empty", file.display());

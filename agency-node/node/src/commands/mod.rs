@@ -122,7 +122,8 @@ enum Command {
     /// node.
     #[command(subcommand)]
     Fairness(fairness::Fairness),
-    /// Export this agency's model of a job, including the personalised layers that never left the node.
+    /// Export this agency's model of a job, including the personalised layers that never left the node, or fetch and
+    /// try the pretrained model that a job needs.
     #[command(subcommand)]
     Model(model::Model),
     /// Review, approve or deny studies, and the single jobs and projects that need an approval of their own.
@@ -173,7 +174,7 @@ enum Command {
     /// Inspect and manage each dataset's privacy budget.
     #[command(subcommand)]
     Budget(budget::Budget),
-    /// The policy that decides what may run here.
+    /// Manage the policy, which decides what may run at this node.
     #[command(subcommand)]
     Policy(policy::Policy),
     /// Check configuration, policy, keys, budget ledger, metrics port, files and file modes, and report what is wrong.

@@ -206,7 +206,7 @@ impl Config {
         }
     }
 
-    /// Whether the address of the proxy has a password, which makes the file a secret.
+    /// Whether the proxy's address contains a password, in which case `node.toml` must be kept secret.
     pub fn has_proxy_password(&self) -> bool {
         self.proxy.as_deref().is_some_and(|proxy| proxy.contains('@'))
     }

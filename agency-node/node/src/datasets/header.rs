@@ -16,7 +16,7 @@ use crate::state::storage::DatasetRow;
 /// Number of rows that are examined in a table without a header.
 const FIRST_ROWS: usize = 1000;
 
-/// Why a registered file or folder cannot be read, with its path.
+/// Returns a message with the path and the cause if a registered file or folder cannot be opened.
 pub fn unreadable(row: &DatasetRow) -> Option<String> {
     File::open(&row.path).err().map(|error| format!("{} cannot be read: {error}", row.path))
 }

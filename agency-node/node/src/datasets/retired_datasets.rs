@@ -39,7 +39,7 @@ impl RetiredDatasets {
         self.changed = true;
     }
 
-    /// Records that a dataset's card has changed or the dataset was withdrawn, which the aggregator must be told.
+    /// Records that the aggregator must be notified of a changed dataset card or a withdrawal.
     pub fn mark_changed(&mut self) {
         self.changed = true;
     }

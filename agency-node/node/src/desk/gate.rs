@@ -50,8 +50,8 @@ impl DeskRequest {
         self.steward.as_deref().ok_or_else(no_such_page)
     }
 
-    /// Refuses a signed-in steward whom the policy does not name for a dataset. The user of a local desk's one-time
-    /// link operates the node, and is not restricted.
+    /// Fails if the policy does not list the signed-in user as a steward of `dataset`. Whoever opens a local desk
+    /// through its one-time link is the node's operator, and is not restricted.
     pub fn check_dataset(
         &self,
         context: &CommandContext,
@@ -157,7 +157,7 @@ async fn admit(
             });
         }
         let text = "`agency-node desk` prints a single-use link to these pages. Restart it to get a new link.";
-        return Err(error_page(StatusCode::UNAUTHORIZED, "The desk is closed", text));
+        return Err(error_page(StatusCode::UNAUTHORIZED, "You are not signed in", text));
     };
     if !is_page {
         return Err(no_such_page());

@@ -53,8 +53,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum SessionEnd {
     /// The connection is gone; try again.
     Lost(String),
-    /// The aggregator or a proxy in between refuses the session until the operator of that aggregator or proxy acts.
-    /// Retrying before then is useless but harmless.
+    /// The aggregator or a proxy refuses the session, and will do so until its operator acts. Retrying before then is
+    /// useless but harmless.
     Refused(String),
     /// This node must not reconnect until its operator acts. The halt is durable: see [`crate::state::halt`].
     Halted(String),

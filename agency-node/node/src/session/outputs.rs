@@ -28,7 +28,8 @@ pub(crate) async fn process_outputs(
     for output in outputs {
         match output {
             Output::Send(frame) => {
-                // An aggregator that does not read may block this send for long, so flush the deferred writes first.
+                // An aggregator that does not read may block this send for a long time, so flush the deferred writes
+                // first if the queue is full.
                 match to_server.capacity() {
                     0 => gate.write_all(storage).await?,
                     _ => gate.write_due(storage).await?,

@@ -176,7 +176,7 @@ fn repeated_upload_is_identical_and_charged_once() {
 }
 
 #[test]
-fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
+fn gate_blocks_an_upload_whose_charge_was_not_persisted() {
     let mut federation = Federation::new(JOB).accepted();
     let facts = federation.agree_keys(1);
     let (disk, blocked_count) =

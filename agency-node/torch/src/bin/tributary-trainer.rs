@@ -22,8 +22,8 @@ struct Torch {
 impl Backend for Torch {
     fn start(&mut self, compute: &Compute, assets: &Assets) -> Result<(String, String), String> {
         version::check()?;
-        // Restrict file access before opening the device, because a GPU's libraries then start threads, which must
-        // inherit the restriction.
+        // Restrict file access before opening the device, because opening a GPU starts threads that must inherit the
+        // restriction.
         let gpu = has_cuda(compute.device).then(|| Confinement::new(true));
         let gpu_file_lock =
             gpu.map(|gpu| sandbox::lock_files(assets.folder(), Some(&gpu))).transpose()?;

@@ -100,8 +100,8 @@ impl GraphTrainer {
         let batching = BatchingSpec {
             name: format!("{model:?}"),
             microbatch: model.microbatch,
-            // A microbatch must fill whole SIMD blocks. With 0, every microbatch size passes that check, which is
-            // correct because the interpreter pads each record's values to whole blocks.
+            // The value 0 disables the check that a microbatch fills whole SIMD blocks. The check is unnecessary here,
+            // because the interpreter pads each record's values to whole blocks.
             row_size_divisor: 0,
         };
         let core = TrainerCore::new(network, parameters, batching, &model.layout(inputs, outputs))?;

@@ -77,8 +77,8 @@ impl Target {
     }
 
     /// Computes the first and second derivative of each record's loss with respect to the score with the index
-    /// `output`. As in XGBoost, the multiclass second derivative is twice that of Friedman 2001, because the trees of
-    /// all classes are added at once.
+    /// `output`. As in XGBoost, the multiclass second derivative is `2 p (1 - p)`, twice the value in Friedman (2001),
+    /// because the trees of all classes are added at once.
     pub(super) fn gradients(
         self,
         means: &[f32],

@@ -55,7 +55,7 @@ fn category_sets_ranges_and_missing_values_are_learned() {
 }
 
 #[test]
-fn survival_times_are_learned_and_report_the_standard_loss() {
+fn survival_times_are_learned_and_validation_loss_matches_evaluation() {
     let x = vec![FeatureSpec::numeric("x", 0.0, 100.0, Transform::Identity)];
     let spec = DataSpec::new(LabelSpec::time_to_event("y", "1", "0", "days"), x);
     // The event rate is four times higher for mid-range x. Follow-up lasts ten days.

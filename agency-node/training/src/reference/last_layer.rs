@@ -34,7 +34,7 @@ impl LastLayer {
 /// Runs a binary network on `features`, and returns its last layer's inputs and its predictions.
 ///
 /// # Errors
-/// Parameters or features of the wrong length, too many records, or a network of several logits.
+/// If the parameters or features have the wrong length, there are too many records, or the network has several logits.
 pub fn last_layer(
     shape: &MlpShape,
     parameters: &[f32],

@@ -83,8 +83,8 @@ impl WithSimd for UnitNorm<'_> {
     }
 }
 
-/// Returns the inner product of each of the `ROW_BLOCK` rows that start at row `first` with row `other`, or with itself
-/// if `other` is `None`.
+/// For each row in `first..first + ROW_BLOCK`, returns its inner product with row `other`, or with itself if `other` is
+/// `None`.
 #[inline(always)]
 fn dots<S: Simd>(
     simd: S,

@@ -172,7 +172,7 @@ impl<T: Copy + Default> Panels<T> {
         }
     }
 
-    /// Makes a row exact zeros.
+    /// Sets a row to zero, including its padding lanes.
     pub(super) fn clear_row(&mut self, row: usize) {
         self.panels_mut().for_each(|panel| panel[row].0.fill(T::default()));
     }

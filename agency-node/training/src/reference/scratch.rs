@@ -17,8 +17,8 @@ const MAX_RETAINED_BYTES: usize = 1 << 22;
 pub(super) struct ScratchBuffers(Vec<Pass>);
 
 impl ScratchBuffers {
-    /// Returns how many microbatches of `rows` records a thread computes before they are summed. So that threads
-    /// synchronise less often, this is as many as fit in `MAX_RETAINED_BYTES`. It is at least one.
+    /// Returns how many microbatches of `rows` records a thread computes before they are summed. A thread takes as many
+    /// as fit in `MAX_RETAINED_BYTES`, and at least one, so that threads synchronise less often.
     pub(super) fn microbatches_per_thread(shape: &MlpShape, rows: usize) -> usize {
         (MAX_RETAINED_BYTES / Pass::bytes(shape, rows)).max(1)
     }

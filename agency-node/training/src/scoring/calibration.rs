@@ -31,7 +31,7 @@ pub struct CalibrationRound<'a> {
     pub response: Response,
     /// The statistic that this round sums.
     pub statistic: Statistic,
-    /// The scale and shifts of the scores that earlier calibration rounds have fitted.
+    /// The scale and shifts to apply to the scores, as fitted by earlier calibration rounds.
     pub adjustment: Adjustment,
 }
 

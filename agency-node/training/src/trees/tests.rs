@@ -1,4 +1,4 @@
-//! Tests of the tree trainer against naive implementations and its sensitivity bounds.
+//! Compares the tree trainer with naive implementations, and checks its sensitivity bounds.
 
 use tributary_job::spec::{FeatureSpec, LabelSpec, LabelValues, Transform};
 use tributary_job::{Job, JobSpec, Manifest};
@@ -396,8 +396,8 @@ fn the_first_round_counts_every_record_once_in_each_column() {
     // Counts of negative and positive records for the categories p, q and r, and for all other values.
     assert_eq!(categories, [0.0, 1.0, 1.0, 0.0, 1.0, 0.0, 0.0, 1.0]);
     let contribution = trainer.table_counts(&table, &units, 1.0).unwrap().unwrap();
-    // Each of the 4 records adds 1 to 3 counts, so clipping to a norm of 1 scales each record's contribution by 1 /
-    // sqrt(3).
+    // Each of the four records increments three counts, so clipping to a norm of 1 scales each record's contribution by
+    // 1 / sqrt(3).
     let total_count: f64 = contribution.iter().sum();
     assert!(total_count < 12.0 / 3.0f64.sqrt() + 1e-6, "each record is clipped: {total_count}");
 }

@@ -48,8 +48,8 @@ pub enum Backup {
     },
     /// Restore a backup into a data directory whose database is missing or empty. The service must be stopped.
     Restore {
-        /// The backup file. If it is incremental, the earlier backups that it builds on are searched for in this file's
-        /// folder, and then at their original paths.
+        /// The backup file. If it is incremental, the command looks for the earlier backups in this file's folder, and
+        /// then at their original paths.
         file: PathBuf,
         #[command(flatten)]
         dir: DataDirArg,

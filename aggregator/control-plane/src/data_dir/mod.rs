@@ -226,8 +226,8 @@ impl DataDir {
         self.open_file().await
     }
 
-    /// Returns the path of the SQLite file, which must exist. A missing file is not recreated, because an empty
-    /// database would list no agencies and would end their running jobs.
+    /// Returns the path of the SQLite file, which must exist. A missing file is not recreated, because with an empty
+    /// database the aggregator would know no agencies, and their running jobs would end.
     fn expect_file(&self) -> anyhow::Result<PathBuf> {
         let path = self.database();
         ensure!(

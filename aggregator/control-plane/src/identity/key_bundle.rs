@@ -109,7 +109,7 @@ impl KeyBundle {
     /// Writes the keys into a directory that has none.
     ///
     /// # Errors
-    /// From the file system.
+    /// If a file cannot be written.
     pub fn install(&self, dir: &DataDir) -> anyhow::Result<()> {
         for (name, is_secret, _) in FILES {
             if let Some(text) = self.files.get(name) {

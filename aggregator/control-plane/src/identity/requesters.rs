@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_operator_changes_single_fields_and_bad_texts_change_nothing() {
+    async fn operator_can_update_individual_fields_and_invalid_values_are_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");

@@ -1,4 +1,4 @@
-//! Archives the log, sums and model of a finished job to an evidence folder, and restores them.
+//! Moves a finished job's data from the store to an evidence folder, and restores it from there.
 //!
 //! The folder holds the output of `aggregator job export`, plus `job.json`. It is verified as an auditor would verify
 //! it before anything is removed from the store. The model is not written, because replaying the sums rebuilds it byte
@@ -185,8 +185,8 @@ async fn check_archived_job_log(
     Ok(())
 }
 
-/// Writes and verifies the evidence beside `folder`, and then moves it there. Returns the head of the job log, or, if
-/// verification fails and `allow_incomplete` is set, the reason as the inner error.
+/// Writes and verifies the evidence in a staging subfolder of `folder`, and then moves the files into `folder`. Returns
+/// the head of the job log, or, if verification fails and `allow_incomplete` is set, the reason as the inner error.
 async fn place_evidence(
     store: &Store,
     job: &StoredJob,

@@ -63,7 +63,7 @@ impl StoredPredecessor {
     /// Returns the reference to this job for the next job's manifest.
     ///
     /// # Errors
-    /// If what is stored cannot be read.
+    /// If the stored round certificate is invalid.
     pub fn start(&self) -> Result<Start, StartError> {
         Start::from_certificate(&self.job, &self.certificate)
     }

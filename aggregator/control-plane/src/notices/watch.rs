@@ -1,7 +1,7 @@
 //! Detects events that the audit log lacks: changes without an entry, for example after a crash, and conditions (a
 //! waiting job, a disconnected agency or an expiring certificate) that are due for a notification.
 //!
-//! The start times of conditions are not persisted, so after a restart an agency has the full `away_seconds` to
+//! The time at which a condition began is not persisted, so after a restart an agency has the full `away_seconds` to
 //! reconnect before its absence is logged.
 
 use std::collections::{BTreeMap, BTreeSet};

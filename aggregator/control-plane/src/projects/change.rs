@@ -117,7 +117,7 @@ async fn change_members(
             )));
         }
         return Err(OperationError::Unknown(format!(
-            "{non_member} is not a member of {name} by that name; `aggregator project show {name}` lists the members"
+            "{non_member} is not on the member list of {name}; `aggregator project show {name}` lists the members"
         )));
     }
     all.extend(added.iter().cloned());

@@ -39,8 +39,8 @@ pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, Opera
 }
 
 /// Checks a study against its project, and limits its end date to the project's. A study that names no agencies is
-/// addressed to the project's agencies. If such a study has no project and some datasets are hidden, it is addressed to
-/// the agencies whose dataset the requester can see, so that no other agency receives the study.
+/// addressed to its project's agencies or, if it has no project and some datasets are hidden, to the agencies whose
+/// dataset the requester can see, so that no other agency receives the study.
 ///
 /// # Errors
 /// As [`check_job`].

@@ -1,7 +1,7 @@
 //! Projects: groups of users who work on the datasets of participating agencies, and whose work is hidden from others.
 //!
-//! Agencies join by approving a charter (the project's terms) for each dataset, which is handled like a study (a data
-//! access request). [`crate::view`] decides visibility; this module returns the projects in a view.
+//! Agencies join by approving a charter (the project's terms) for each dataset. A charter is handled like a study (a
+//! data access request). [`crate::view`] decides visibility; this module returns the projects in a view.
 
 mod change;
 mod check;
@@ -66,7 +66,7 @@ pub async fn status(view: &View, name: &str) -> Result<ProjectStatus, OperationE
 }
 
 /// Returns the submitter name under which a project's charters are stored. It differs from the creator's name, so that
-/// the charters survive that operator's revocation.
+/// the charters stay valid if the operator who created the project is revoked.
 fn charter_submitter(project: &str) -> String {
     format!("project/{project}")
 }

@@ -26,8 +26,8 @@ pub enum WaitOutcome {
 }
 
 impl WaitOutcome {
-    /// Derives the outcome from a job's status, or returns `None` to keep waiting. `is_late` states that the caller no
-    /// longer waits for missing agencies.
+    /// Derives the outcome from a job's status, or returns `None` to keep waiting. `is_late` is true once the caller
+    /// has stopped waiting for missing agencies.
     ///
     /// # Errors
     /// If the job failed for a reason that omitting agencies cannot fix.

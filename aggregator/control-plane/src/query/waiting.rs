@@ -9,7 +9,7 @@ use tributary_wire::session::RefusalCode;
 
 use crate::jobs::status::JobStatus;
 
-/// For this long at the start of a wait, only deferrals by agencies are reported.
+/// Length of the initial part of a wait, during which only deferrals by agencies are reported.
 const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 /// The agencies that prevent a job from starting.

@@ -154,7 +154,7 @@ async fn closed_studies_count_towards_daily_quota_and_oldest_are_pruned() {
     let remaining = fixture.store.studies().await.unwrap();
     let titles: BTreeSet<String> =
         remaining.iter().map(|study| Study::from_canonical(&study.text).unwrap().title).collect();
-    // The two beyond the limit are the new open study and study 0, to which a job refers.
+    // Two more studies than the limit remain: the new open one, and study 0, which a job refers to.
     assert_eq!(titles.len(), MAX_STUDIES_PER_DAY + 2);
     let is_retained = |i: usize| titles.contains(&i.to_string());
     assert!(

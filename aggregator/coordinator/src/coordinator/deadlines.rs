@@ -133,9 +133,9 @@ impl Coordinator {
         }
     }
 
-    /// Handles an awaited node's report that it is still computing. The training timeout restarts, but the whole phase
-    /// lasts at most [`MAX_TIMEOUT_FACTOR`] times that timeout, so that a node cannot delay a round for longer than a
-    /// slow upload could.
+    /// Handles a "still computing" report from a node that the round is waiting for. The training timeout restarts, but
+    /// the whole phase lasts at most [`MAX_TIMEOUT_FACTOR`] times that timeout, so that a node cannot delay a round for
+    /// longer than a slow upload could.
     pub(super) fn on_still_computing(&mut self, now: Now, node: NodeIndex) {
         let train = self.timeouts.train;
         let Stage::Running(attempt) = &mut self.stage else { return };

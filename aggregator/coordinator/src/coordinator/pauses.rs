@@ -10,7 +10,7 @@ use tributary_secagg::{NodeIndex, ServerPhase};
 use super::{Coordinator, Stage};
 use crate::event::{Effect, Now, Resume};
 
-/// The step timeout divided by this is the time that an agency has to reconnect.
+/// An agency must reconnect within `timeouts.step / RECONNECT_DIVISOR`.
 const RECONNECT_DIVISOR: u64 = 3;
 
 impl Coordinator {

@@ -19,7 +19,7 @@ use super::{Organisation, SIGN_OUT};
 use crate::request::page_content::PageContent;
 use crate::request::visitor::Visitor;
 
-/// Lifetime of the signed-out cookie in seconds, which exceeds that of providers' sessions.
+/// Lifetime of the signed-out cookie in seconds. The cookie must outlast the provider's session.
 const SIGNED_OUT_SECONDS: i64 = 365 * 24 * 3600;
 
 /// Maximum length of an ID token that is kept in a cookie; browsers drop a cookie of more than 4096 bytes. If the token

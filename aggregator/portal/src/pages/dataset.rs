@@ -1,5 +1,5 @@
-//! The `/catalogue/AGENCY/DATASET` page: a dataset card as HTML and in machine-readable formats, with the visitor's
-//! possible actions.
+//! The `/catalogue/AGENCY/DATASET` page: a dataset card as HTML and in machine-readable formats, with the actions
+//! available to the visitor.
 
 use axum::extract::Path;
 use axum::response::Response;

@@ -20,9 +20,9 @@ const STUDY: &str = "title = \"Hidden study\"\npurpose = \"b\"\ndataset = \"flig
 /// The users who can see the project.
 const INSIDERS: [&str; 3] = [ADA, "operator/joe", "auditor/joe"];
 
-/// Starts a site with [`ADA`]'s project `cardio`, which contains the answered query, the jobs `hidden-model` and
-/// `hidden-runs`, and a study. The job `open` is outside the project and waits for `hidden-runs`. Also returns the
-/// study's hash.
+/// Starts a site with [`ADA`]'s project `cardio`, which contains the query `Site::answered_query`, the jobs
+/// `hidden-model` and `hidden-runs`, and a study. The job `open` is outside the project and waits for `hidden-runs`.
+/// Also returns the study's hash.
 async fn site_with_project() -> (Site, String) {
     let site = Site::start("public_catalogue = true").await;
     let store = &site.store;

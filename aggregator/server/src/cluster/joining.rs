@@ -42,8 +42,8 @@ pub(crate) async fn check_settings(
     Ok(())
 }
 
-/// Joins the cluster by acquiring a lease in the database. Also returns this process's description, as a closure
-/// because the process's keys may change while it runs.
+/// Joins the cluster by acquiring a lease in the database. Also returns a closure that describes this process. A fixed
+/// description would become stale when the process's keys change.
 ///
 /// # Errors
 /// Fails if another process uses the database and one of the two lacks a `[cluster]` section, if their settings differ,

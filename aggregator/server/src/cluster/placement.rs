@@ -141,8 +141,8 @@ mod tests {
             (&["ab runs B", "cd waits"], "BA", "BBAAB-"),
             // The second job's owning process has left the cluster.
             (&["ab runs B", "cd runs"], "BA", "BBAAB-"),
-            // A new job links two groups. The more recently submitted running job's agencies move to process `A` only
-            // after that job is handed over.
+            // A new job links two groups. The agencies of the newer running job move to process `A` only after that job
+            // is handed over.
             (&["ab runs A", "cd runs B", "bce waits"], "AAA", "AABBA-"),
             (&["ab runs A", "cd runs", "bce waits A"], "AAA", "AAAAA-"),
             // A job that was claimed in a race but has not started takes no agency from a running job.

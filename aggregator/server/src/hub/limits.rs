@@ -10,7 +10,7 @@ use super::Hub;
 /// Maximum number of agencies whose limits are written per tick, because the writes delay rounds.
 const WRITES_PER_TICK: usize = 32;
 
-/// The newest limits of each agency that are not stored yet; `None` if it publishes none.
+/// Each agency's newest limits, until they are stored. `None` means that the agency publishes no limits.
 pub(super) type UnwrittenLimits = BTreeMap<String, Option<String>>;
 
 impl Hub {

@@ -74,7 +74,8 @@ pub struct Hub {
     set_aside: jobs::SetAside,
     /// Started jobs whose end has not been announced to the nodes.
     jobs_awaiting_end: HashSet<String>,
-    /// Agency and job hash of each end-of-job frame that did not fit in a session's queue. Each tick retries them.
+    /// The agency's name and the job's hash for each end-of-job frame that did not fit in a session's queue. Each tick
+    /// retries them.
     unsent_ends: Vec<(String, [u8; 32])>,
     /// Jobs that seem to wait for each other. They have been offered to the nodes again, to confirm the deadlock.
     suspected_deadlock: Option<jobs::SuspectedDeadlock>,
@@ -225,7 +226,8 @@ impl Hub {
                 },
             }
         }
-        // Store the ledger heads received since the last tick; they reveal outdated copies of a node.
+        // Store the ledger heads received since the last tick; they are used to detect a node that runs on an outdated
+        // copy of its budget ledger.
         self.store_ledger_heads().await;
         // Dropping the job handles makes each job task exit after its current step.
         self.jobs.clear();

@@ -138,7 +138,8 @@ impl Hub {
         Ok(local_jobs)
     }
 
-    /// Drops ended jobs, loads new ones, and stops jobs that another process has claimed.
+    /// Drops ended jobs, loads new ones, and stops jobs that another process has claimed. Jobs that may have started
+    /// elsewhere are also added to the hub's cache of job hashes, `self.started_jobs`.
     async fn refresh_cluster_jobs(
         &mut self,
         cluster_jobs: &mut ClusterJobs,

@@ -12,7 +12,7 @@ pub(crate) fn format_count(count: f64) -> String {
     tributary_value::number::format_thousands(count.max(0.0).round() as u64)
 }
 
-/// Formats a number with this many decimals, and without the sign of a negative zero.
+/// Formats a number with `decimals` decimal places. A value that rounds to zero has no minus sign.
 pub(crate) fn format_fixed(value: f64, decimals: usize) -> String {
     let text = format!("{value:.decimals$}");
     match text.strip_prefix('-') {

@@ -24,7 +24,7 @@ const LEARNING_RATE: f32 = 0.05;
 /// Adam's decay rates for the mean and the mean square of the gradient.
 const ADAM_BETAS: (f32, f32) = (0.9, 0.99);
 
-/// Each initial logit gets a uniformly random offset between minus and plus this value, so that the classes differ.
+/// Each initial logit gets a uniformly random offset of at most this magnitude, so that the classes differ.
 const INITIAL_SPREAD: f64 = 0.7;
 
 /// The strength with which neighbouring numeric bins are pulled towards similar class logits, relative to the learning

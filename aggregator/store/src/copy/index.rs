@@ -25,7 +25,7 @@ pub(super) const JOB_LENGTHS_SQL: &str =
     "(SELECT coalesce(max(sequence), -1) + 1 FROM record WHERE record.job = job.id),
      (SELECT coalesce(max(round), -1) + 1 FROM published_sum WHERE published_sum.job = job.id)";
 
-/// A summary of the state that results from restoring a backup on top of the earlier backups on which it is based.
+/// A summary of the state that a backup restores, including the data in its base backups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupIndex {
     /// The versions of the migrations that had been applied to the database.

@@ -106,8 +106,8 @@ async fn hash_and_copy_value(
 /// The result of reading one piece of a large value.
 enum Part {
     Bytes(Vec<u8>),
-    /// The piece's object is lost, for the reason in the string. The copy records the loss too, so that the object can
-    /// still be restored later.
+    /// The object that stores the piece is missing or corrupt; the string gives the reason. The copy records the loss
+    /// too, so that the object can still be restored later.
     Lost(Object, &'static str),
     End,
 }

@@ -132,7 +132,7 @@ async fn migration_from_the_first_schema_preserves_all_data() {
 }
 
 #[tokio::test]
-async fn agencies_with_offers_from_before_the_upgrade_count_as_manifest_version_12() {
+async fn migration_assumes_that_agencies_with_datasets_support_manifest_version_12() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.db");
     let options = SqliteConnectOptions::new().filename(&path).create_if_missing(true);

@@ -175,8 +175,8 @@ impl Store {
             .map_or_else(Some, |is_read_only| is_read_only.then_some(read_only))
     }
 
-    /// Returns why the database rejects writes, without paths or addresses so that any member may see the reason. The
-    /// database is tested directly, because a process that cannot write to it also cannot report an
+    /// Returns why the database rejects writes, in words that any member may see because they contain no paths or
+    /// addresses. The database is tested directly, because a process that cannot write to it also cannot report an
     /// [`Outage`](crate::Outage).
     pub(crate) async fn write_obstacle(&self) -> Option<String> {
         let disk = if self.is_shared() { None } else { disk::find_write_problem(&self.folder) };

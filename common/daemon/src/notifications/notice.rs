@@ -97,8 +97,9 @@ pub(super) fn safe_text(text: &str) -> String {
     truncate_text(&without_links(&printable(text)), MAX_TEXT_CHARS)
 }
 
-/// Defangs URLs, because a notification looks trustworthy, coming from the daemon, but may quote untrusted text. Dots
-/// are escaped too, since mail clients turn bare host names into links.
+/// Defangs URLs, because a notification looks trustworthy, coming from the daemon, but may quote untrusted text. A URL
+/// is any word that contains `://` or `www.`. Its dots are escaped too, since mail clients would otherwise turn its
+/// host name into a link.
 fn without_links(text: &str) -> String {
     let word = |word: &str| {
         if word.contains("://") || word.to_ascii_lowercase().contains("www.") {

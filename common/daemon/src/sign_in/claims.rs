@@ -30,8 +30,8 @@ pub struct Claims {
     pub groups: Result<Vec<String>, Refusal>,
     /// The authentication methods, from the `amr` claim.
     pub methods: Vec<String>,
-    /// The error of a required UserInfo request, if it failed. If the ID token has no groups, `groups` holds the same
-    /// error.
+    /// The error from the UserInfo endpoint, if a request was needed and failed. If the ID token has no groups,
+    /// `groups` holds the same error.
     pub user_info_failure: Option<Refusal>,
 }
 

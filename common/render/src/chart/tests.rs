@@ -1,4 +1,5 @@
-//! Tests of chart layout, which inspect the generated SVG.
+//! Tests of chart layout, which inspect the generated SVG. The class `reach` marks the confidence interval of a bar,
+//! and `whisker` that of an isolated point in a line chart.
 
 use super::*;
 

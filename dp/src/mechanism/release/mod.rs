@@ -75,7 +75,7 @@ pub struct Release {
 impl Release {
     /// Derives a release.
     ///
-    /// A coarser scale, where [`room`](ReleaseParameters::room) asks for it, adds noise in real units, because each
+    /// If [`room`](ReleaseParameters::room) requires a coarser scale, the noise grows in real units, because each
     /// rounding error is larger: `D / s = C (1 + eta) + sqrt(d) / s`. The privacy cost is unchanged.
     ///
     /// The clamp is the smaller of two bounds: the largest coordinate that a batch can reach

@@ -49,7 +49,7 @@ fn documented_formulas() {
 }
 
 #[test]
-fn continuous_noise_is_a_little_less_than_the_discrete() {
+fn equivalent_continuous_noise_multiplier_is_slightly_below_the_discrete_one() {
     let noise = Release::derive(&parameters()).unwrap().continuous().unwrap();
     assert_eq!(noise.sampling_rate, 0.04);
     assert!(noise.noise_multiplier < 2.0 && noise.noise_multiplier > 2.0 * (1.0 - 1e-7));
@@ -281,7 +281,7 @@ fn compact_encoding_trades_bytes_for_noise() {
 
 /// Checks the guide's claim that for large tables, compact encoding saves almost nothing and adds noise.
 #[test]
-fn large_tables_have_no_use_for_compact_encoding() {
+fn compact_encoding_does_not_benefit_large_tables() {
     let derive = |units: u64| {
         let p = ReleaseParameters {
             dimension: 1_000_000,

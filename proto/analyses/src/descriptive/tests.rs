@@ -62,7 +62,8 @@ fn survival_counts_events_and_splits_censored_records() {
         &[5.0, 1.0, 2.0, 1.0],
         &[-1.0, 1.0, 0.0, 1.0],
     ];
-    // Two arms with two intervals of three cells each, followed by the number of unusable units.
+    // Two arms with two intervals of three cells each (see `CELLS_PER_INTERVAL`), followed by the number of unusable
+    // units.
     let expected = [1.0, 0.0, 0.0, 0.0, 0.25, 0.75, 0.5, 0.0, 0.0, 0.5, 1.0, 0.0, 3.0];
     assert_eq!(sum(&survival(), &units), expected);
 }

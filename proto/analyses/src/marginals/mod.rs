@@ -5,7 +5,7 @@
 //! | 1 | each column on a public grid; decimal places; rows per person | a grid that is finer in dense ranges |
 //! | 2 | each column on the finer grid | each column's bins |
 //! | 3 to 10 | all pairs of columns by their bins, repeatedly | with a target: the triples |
-//! | 8 to 10, with a target | the chosen triples instead | |
+//! | 8 to 10, if `target` is set | the chosen triples instead of the pairs | |
 //!
 //! All rounds have the same privacy cost, so a table of counts gets a larger share of the budget by being measured
 //! repeatedly and averaged. The scheme follows "select, measure, generate" (McKenna, Miklau and Sheldon 2021), except

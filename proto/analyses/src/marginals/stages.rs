@@ -238,7 +238,7 @@ impl<'a> Stages<'a> {
                 }
                 _ => None,
             };
-            // Do not refine a column that is declared as integer below a cell width of 1, because the length of the
+            // In a column that is declared as integer, no cell may be narrower than 1, because the length of the
             // round's vector was planned without such cells.
             let finest = if self.settings.columns[column].is_whole { Some(0) } else { decimals };
             let (grid, parts) = grid.refine(&counts.counts, counts.noise, finest);

@@ -1,7 +1,8 @@
 //! Linear, logistic, Poisson and Cox regression with robust standard errors, from rounds of sums.
 //!
 //! [`Regression`] is the model that a job asks for. With noise it is fitted by the module `private`, and without noise
-//! by `exact`. Both derive each round by replaying the published sums, so that no party keeps any state.
+//! by `exact`. Both modules derive each round's computation from the published sums of earlier rounds, so no party
+//! needs other state.
 
 mod baseline;
 mod design;
@@ -89,7 +90,7 @@ impl Regression {
     }
 
     /// Checks that the terms are linearly independent over synthetic rows that cover the columns' ranges. Terms that
-    /// fail are collinear whatever the data are.
+    /// fail this check are collinear on any data.
     ///
     /// # Errors
     /// If the model does not suit the context, or has constant or collinear terms.

@@ -9,8 +9,8 @@ const MAX_OPERATIONS: usize = 8;
 /// Maximum absolute value of an input's bounds. Larger bounds would overflow in the squares of products of inputs.
 const MAX_MAGNITUDE: f64 = 1e30;
 
-/// If a transformation is undefined at a bound, as `log` is at 0, it is evaluated this fraction of the range's width
-/// away from that bound.
+/// A transformation such as `log` is undefined at 0, so a range that contains 0 is also evaluated near 0. This is the
+/// distance from 0, as a fraction of the range's width.
 const POLE_DISTANCE: f64 = 1e-5;
 
 /// Reads a numeric or categorical model input, resolved against the analysis' variables.

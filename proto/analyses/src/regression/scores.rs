@@ -74,8 +74,8 @@ pub(super) struct Point {
     pub whitening: Matrix,
     /// The reciprocal of the mean weight.
     pub weight_factor: f64,
-    /// A constant in the linear predictor that initialises models without an intercept. The first Newton step fits the
-    /// coefficients to take over its role, and later rounds use an offset of 0.
+    /// A constant in the linear predictor that initialises models without an intercept. The first Newton step absorbs
+    /// it into the coefficients, and later rounds use an offset of 0.
     pub offset: f64,
 }
 

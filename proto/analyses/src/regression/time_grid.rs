@@ -11,7 +11,7 @@ pub(super) const VALUES_PER_BIN: usize = 3;
 const EVENT_FACTOR: f64 = 0.8;
 const POSITION_FACTOR: f64 = 1.2;
 
-/// Bin `k` holds the times above `edges[k]` up to `edges[k + 1]`. The outer bins also hold the times beyond them.
+/// Bin `k` holds the times in `(edges[k], edges[k + 1]]`. Times outside the grid fall into the first or last bin.
 #[derive(Debug, Clone)]
 pub(super) struct TimeGrid {
     edges: Vec<f64>,

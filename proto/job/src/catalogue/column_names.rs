@@ -7,8 +7,8 @@ use tributary_value::matching::fold;
 
 use crate::spec::{ColumnRead, numbered};
 
-/// A set of column names, normalised like table headers. A job reads either a single column or a block of numbered
-/// columns, such as `px0` to `px783`.
+/// A set of column names, normalised like table headers. Each [`ColumnRead`] of a job is either a single column or a
+/// block of numbered columns, such as `px0` to `px783`.
 #[derive(Debug, Default)]
 pub(super) struct ColumnNames {
     /// The names, normalised by [`fold`].

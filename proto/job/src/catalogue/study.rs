@@ -105,7 +105,7 @@ impl Study {
     /// Parses and validates a study file, and adds the requester and date.
     ///
     /// # Errors
-    /// All mistakes of the file.
+    /// If the file is invalid. The error lists every mistake.
     pub fn from_toml(text: &str, asked: StudyRequester) -> Result<Self, CardError> {
         let study = tributary_settings::via_json::parse::<Self>(text);
         let study = study.map_err(|SettingsError { mistakes, .. }| {

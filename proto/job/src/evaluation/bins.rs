@@ -53,9 +53,9 @@ impl Bins {
         }
     }
 
-    /// Returns the actual number of bins for a job that requests `bins`. Log-odds binning doubles `bins`, to keep the
-    /// average resolution of probability bins. Without noise, more bins cost no accuracy, so log-odds binning uses
-    /// `NOISELESS_BINS`.
+    /// Returns the actual number of bins for a job that requests `bins`. Log-odds binning doubles `bins`, because its
+    /// bins are wider than probability bins near a probability of one half. Without noise, more bins cost no accuracy,
+    /// so log-odds binning uses `NOISELESS_BINS`.
     pub(super) fn count(self, bins: u32, private: bool) -> u32 {
         match self {
             Self::LogOdds if private => bins * 2,

@@ -128,8 +128,8 @@ fn binary_losses(counts: &Counts<'_>, source: &SumProperties) -> Option<LossComp
     let [miss_loss, hit_loss] = [negatives, positives].map(|n| -(n / counts.records).ln());
     let constant = (negatives * miss_loss + positives * hit_loss) / counts.records;
     let (model, bins) = (counts.log_loss(), counts.by_bin().0.len() as f64);
-    // Squared derivatives of the loss difference with respect to a negative and a positive count, omitting each
-    // derivative's factor `1 / records`.
+    // Squared derivatives of the loss difference with respect to one bin's counts of negative and of positive records,
+    // omitting each derivative's factor `1 / records`.
     let slopes = [miss_loss, hit_loss].map(|loss| (loss + model - constant).powi(2));
     let variance = LOSS_CAP.powi(2) + bins * slopes.iter().sum::<f64>();
     let margin = z_score(1) * source.sigma * variance.sqrt() / counts.records;

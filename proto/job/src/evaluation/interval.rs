@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn intervals_match_the_closed_form_formulas() {
-        // The sum has 100 negatives and 50 positives. The expected variance of its AUC is Hanley and McNeil's formula.
+        // The sum has 100 negatives and 50 positives. The variance of its AUC must match Hanley and McNeil's formula.
         let mut sum = [60.0, 20.0, 12.0, 8.0, 5.0, 10.0, 10.0, 25.0, 9.0];
         let source = SumProperties { bins: Bins::Probability, sigma: 0.0, weight: 1.0 };
         let actual = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();

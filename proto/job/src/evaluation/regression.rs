@@ -37,9 +37,9 @@ pub fn regression_contribution(
 pub struct RegressionMetrics {
     /// Mean absolute error in standard deviations of the label, capped at 4 per record.
     pub absolute: Interval,
-    /// R squared for numbers, or explained deviance for counts; negative, and clamped at -1, if predicting the mean is
-    /// better. Absent if the baseline loss's confidence interval includes 0, and in a noisy evaluation of a count model
-    /// with exposures, where the mean rate is unknown.
+    /// R squared for numbers, or explained deviance for counts; it is negative if predicting the mean is better, and is
+    /// clamped at -1. Absent if the baseline loss's confidence interval includes 0, and in a noisy evaluation of a
+    /// count model with exposures, where the mean rate is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub explained: Option<Interval>,
 }

@@ -29,7 +29,7 @@ pub(super) struct Rate {
     pub(super) noise: f64,
 }
 
-/// The actual and the required record count of a metric that has too few records to be distinguished from noise.
+/// The actual and the required record count, for a metric whose record count is too small to distinguish from noise.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct TooFewRecords {
     pub(super) records: f64,

@@ -158,7 +158,7 @@ fn job_ends_early_if_its_gate_passes_and_continues_if_it_fails() {
         );
         assert_eq!(plan.is_ended_by_fairness_verdict(&state), expected_next.is_none());
     }
-    // The verdict is inconclusive, and there is no gap to attribute.
+    // Without records the verdict is inconclusive, but the job ends because there is no gap to attribute.
     let length = |kind| plan.for_operation(kind).unwrap().vector_len as usize;
     let without_records = run(&job, &[vec![0; length(Operation::Fairness)]]);
     assert_eq!((verdict(&without_records), next(&without_records)), (Verdict::Inconclusive, None));

@@ -85,7 +85,7 @@ impl Family for Mlp {
             return format!("logistic regression with {outputs} outputs");
         }
         let widths: Vec<_> = self.hidden.iter().map(u32::to_string).collect();
-        format!("neural network with layers of {} and {outputs} outputs", widths.join(", "))
+        format!("neural network with hidden layers of {} units and an output layer of width {outputs}", widths.join(", "))
     }
 
     fn describe_for(&self, data: &DataSpec) -> String {
@@ -99,7 +99,7 @@ impl Family for Mlp {
             (true, "rate") => "Poisson regression".to_owned(),
             (true, _) => "linear regression".to_owned(),
             _ => format!(
-                "neural network with layers of {} that predicts a {target_kind}",
+                "neural network with hidden layers of {} units that predicts a {target_kind}",
                 widths.join(", ")
             ),
         }

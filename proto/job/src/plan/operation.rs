@@ -51,8 +51,8 @@ pub struct OperationPlan {
     /// units. It is derived from values that the job's hash covers.
     #[serde(skip)]
     pub room: Option<f64>,
-    /// The seed of the rotations in compact encoding: the job's hash, which the secure aggregation context (the hash
-    /// that identifies an attempt) already covers.
+    /// The job's hash, which seeds the rotations in compact encoding. It is not serialised, because the secure
+    /// aggregation context (the hash that identifies an attempt) already covers it.
     #[serde(skip)]
     pub rotation_key: Option<[u8; 32]>,
     /// The manifest version, which the job's hash covers.

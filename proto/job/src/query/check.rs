@@ -193,7 +193,7 @@ impl Key {
                 errors.require(
                     !is_number,
                     field,
-                    "a numeric column has no list of values: use bands",
+                    "cannot group a numeric column by text values: use numbers or bands",
                 );
             }
             Self::Numbers { values, .. } => {

@@ -54,7 +54,7 @@ pub enum Filter {
     In {
         /// A column of texts.
         column: String,
-        /// Some of the column's listed values.
+        /// The values to match, which must be among those that the query lists for the column.
         values: Vec<String>,
     },
     /// True if a column's value is missing (SQL's `IS NULL`).

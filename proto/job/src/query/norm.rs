@@ -142,7 +142,7 @@ mod tests {
 
     /// Three counts with exclusive conditions need only the noise of one.
     #[test]
-    fn conditions_that_exclude_each_other_share_a_norm() {
+    fn sensitivities_of_mutually_exclusive_conditions_do_not_add_up() {
         let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };
         let tables = ["EWR", "JFK", "LGA"].map(|name| Tally { filter: Some(port(name)), ..rows() });
         let mut spec = QuerySpec { tables: tables.to_vec(), groups: Vec::new(), ..by_port() };
@@ -174,7 +174,7 @@ mod tests {
 
     /// With 16 rows per person, an unweighted person count would carry the noise of 16 rows.
     #[test]
-    fn person_counts_are_scaled_up_next_to_row_sums() {
+    fn person_counts_are_scaled_up_if_the_query_also_sums_rows() {
         let persons = Tally { persons: true, ..rows() };
         let weights_and_norm = |tables: &[Tally], records| {
             let person = Some(Person { column: "who".into(), records });

@@ -120,7 +120,7 @@ impl PlanInputs<'_> {
         };
         let room = Some(self.max_coordinate_total(base_parameters.clip_norm, rate * share));
         let parameters = ReleaseParameters {
-            // Without noise a sample gains nothing.
+            // Without noise there is no privacy cost for sampling to reduce, so use all records.
             sampling_rate: if self.spec.privacy.mode.is_private() { rate } else { 1.0 },
             room: room.filter(|_| self.version.has_headroom()),
             ..base_parameters

@@ -81,8 +81,8 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
             let records = job.max_records as f64;
             privacy.clip_norm * sample_size_bound(privacy.sampling_rate * records).min(records)
         }),
-        // The integer width of compact encoding depends on the sample size, which is derived from the table's maximum
-        // number of records.
+        // The integer width of compact encoding depends on the sample size, which is derived from the largest record
+        // count that any agency has declared.
         max_units_per_node: match (privacy.compact, job.spec.unit()) {
             (Some(_), Unit::Record | Unit::Person) => job.max_records,
             _ => base_parameters.max_units_per_node,

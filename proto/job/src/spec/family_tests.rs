@@ -77,7 +77,7 @@ fn unknown_family_error_lists_all_families() {
 
 /// A node looks for `tributary-trainer` at startup if its policy lists one of `LIBTORCH_FAMILIES`.
 #[test]
-fn policies_name_every_family_that_needs_the_trainer_program() {
+fn libtorch_and_cuda_family_lists_match_the_trainers() {
     for (text, ..) in MISSPELLINGS {
         let model = JobSpec::from_toml(text).unwrap().model;
         let (word, trained_by) = (model.policy_name(), model.family().trained_by());
@@ -130,8 +130,8 @@ fn survival_job_needs_a_duration_and_increasing_intervals() {
         let error = error_after_replacing(SURVIVAL, from, to);
         assert!(error.contains(expected), "{error}");
     };
-    assert_message("[2, 4, 8,", "[2, 8, 4,", "model.intervals: end 3 is 4 after 8");
-    assert_message("[2, 4, 8,", "[-2, 4, 8,", "model.intervals: end 1 is -2: must be above 0");
+    assert_message("[2, 4, 8,", "[2, 8, 4,", "model.intervals: end point 3 is 4 after 8");
+    assert_message("[2, 4, 8,", "[-2, 4, 8,", "model.intervals: end point 1 is -2: must be above 0");
     assert_message(
         "duration = \"weeks\"",
         "",

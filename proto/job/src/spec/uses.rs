@@ -42,9 +42,9 @@ impl JobSpec {
         self.data.has_numeric_predictions() && !self.privacy.mode.is_private()
     }
 
-    /// Whether the sums can reveal a single record's label, because there is no noise. Any feature can be defined to be
-    /// nonzero in only one record, and the sign of the gradient of that feature's weights then gives that record's
-    /// label.
+    /// Whether the sums can reveal a single record's label, because there is no noise. A job's author can define a
+    /// feature that is nonzero in only one record, and the sign of the gradient of that feature's weights then gives
+    /// that record's label.
     #[must_use]
     pub fn may_reveal_labels(&self) -> bool {
         self.query.is_none() && !self.privacy.mode.is_private()

@@ -52,7 +52,7 @@ pub const SIGNATURE: &str = "model.sig";
 /// are not compared word for word; they only have to name the same model, job and datasets.
 const DOCUMENTS_VERSION: &str = "2";
 
-/// The files that distinguish a signed release from a plain export. Both contain the model and its card.
+/// The files that a signed release adds to a plain export, which already has the model and its card.
 pub const FILES: [&str; 7] = [LINEAGE, IN_TOTO, PROV, BOM, KEY, SIGNED_KEY, SIGNATURE];
 
 /// A key that signs releases.

@@ -117,7 +117,7 @@ impl DatasetUse {
         let version = match &self.versions[..] {
             [] => "-".to_owned(),
             [only] => short_hash(only),
-            [.., last] => format!("{}, {} earlier", short_hash(last), self.versions.len() - 1),
+            [.., last] => format!("{} and {} more", short_hash(last), self.versions.len() - 1),
         };
         let usage = match self.rounds {
             0 => "no".to_owned(),

@@ -87,8 +87,8 @@ pub struct ShareParcel {
     pub from: NodeIndex,
     /// The holder v.
     pub to: NodeIndex,
-    /// The holder's slot (Shamir x-coordinate). It is determined by the graph of which nodes are peers, and is included
-    /// so that a verifier without the graph can check the shares.
+    /// The holder's slot (Shamir x-coordinate). It is determined by the communication graph, and is included so that a
+    /// verifier without the graph can check the shares.
     pub slot: u8,
     /// The truncated commitment `H("edge tag", edge_uv)` to the pair's edge. Dealer and holder publish the same value.
     pub edge_tag: [u8; 16],
@@ -288,8 +288,8 @@ impl Wire for ShareRelay {
 /// continues without those dealers, and the upload grant that it receives (the aggregator's list of the nodes that may
 /// upload) must not include them.
 ///
-/// A complaint cannot be proved, because the share key is symmetric. The aggregator keeps the complaining node, the
-/// accused dealer or both out of the upload grant, and reports both nodes as disputed.
+/// A complaint cannot be proved, because the share key is symmetric. The aggregator excludes the complaining node, the
+/// accused dealer or both from the upload grant, and reports both nodes as disputed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Complaint {
     /// The attempt's context hash.

@@ -85,8 +85,8 @@ pub struct EpochFacts {
 }
 
 impl EpochFacts {
-    /// Returns the nodes of `cohort` whose masks could be removed from a sum: the members of the key epoch that have
-    /// enough holders of their secret shares within the returned set.
+    /// Returns the nodes of `cohort` whose masks could be removed from a sum: those members of the key epoch whose
+    /// secret shares are held by enough nodes of the returned set.
     #[must_use]
     pub fn openable(&self, roster: &Roster, cohort: &NodeSet) -> NodeSet {
         let graph = Graph::new(&roster.thresholds, &self.coin);

@@ -144,9 +144,9 @@ impl Accumulator {
     }
 }
 
-/// The buffer of the largest sum so far, which the next sum of the same size reuses if nothing else references the
-/// buffer. If the buffer were freed, an allocator with per-thread arenas would retain it and allocate as much again for
-/// the next thread.
+/// The buffer of the largest sum so far. The next sum of the same size reuses it, unless it is still referenced. If the
+/// buffer were freed, an allocator with per-thread arenas would retain it and allocate as much again for the next
+/// thread.
 #[derive(Clone, Default)]
 pub(crate) struct SpareBuffer(Arc<Mutex<Bytes>>);
 

@@ -246,8 +246,8 @@ fn every_frame_may_be_repeated() {
     assert_eq!(found, Vec::<String>::new());
 }
 
-/// A sparse graph in which as many nodes are missing as the quorum allows: some node
-/// is left with too few holders of its shares. No party is to blame for that.
+/// In a sparse graph, if as many nodes drop out as the quorum allows, too few holders of some node's shares may remain.
+/// No party is to blame for that.
 #[test]
 fn a_sparse_graph_with_many_missing_nodes_blames_nobody() {
     let found = violations(|seed| {

@@ -261,7 +261,9 @@ pub fn evidence() -> Vec<String> {
 
 /// Builds the evidence cases. Node 0 deals shares, one of its peers holds them, and the survivors' shares reconstruct
 /// the dropout's escrow seed. The case labels are stored in the vector file, so their wording is frozen. In "a wrong
-/// share of a framed holder", the share is correct and the aggregator has altered its hash.
+/// share of a framed holder", the share is correct and the aggregator has altered its hash. In "another self seed" and
+/// "another edge", a dealer has signed a seed commitment or a sealed edge that is inconsistent with the seed that its
+/// shares reconstruct.
 fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
     let graph = tributary_secagg::Graph::new(&round.roster.thresholds, &round.coin);
     let lost = NodeIndex(if round.coin == Digest::ZERO { 1 } else { 6 });

@@ -32,7 +32,8 @@ pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>
     if resolved.is_empty() { Err(combine_errors(&[])) } else { Ok(interleave_families(resolved)) }
 }
 
-/// Returns the first successful result, or all errors. Each attempt starts when another fails, or after `stagger`.
+/// Returns the first successful result, or all errors. The first attempt starts immediately. Each later one starts
+/// `stagger` after the previous one, or as soon as an attempt fails.
 pub(crate) async fn race<T, E, F>(attempts: Vec<F>, stagger: Duration) -> Result<T, Vec<E>>
 where
     F: Future<Output = Result<T, E>> + Send + 'static,

@@ -26,7 +26,7 @@ const MAX_STREAMS: u32 = 16;
 /// finish, and closes the remaining connections.
 ///
 /// # Errors
-/// [`TransportError::Serve`] if the server cannot go on.
+/// [`TransportError::Serve`] if the server fails.
 pub async fn serve(
     listener: TcpListener,
     tls: Arc<ServerTls>,

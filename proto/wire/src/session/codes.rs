@@ -19,7 +19,7 @@ macro_rules! codes {
         }
 
         impl $name {
-            /// Every code, in the order of the schema.
+            /// Every code, in declaration order.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
             /// Stable kebab-case name.
@@ -225,7 +225,7 @@ codes! {
         Stopped = "stopped",
         /// Agencies refused the job before it started.
         Refused = "refused",
-        /// The central team cancelled the job.
+        /// The job was cancelled at the aggregator, for example by its submitter or an operator.
         Cancelled = "cancelled",
     }
 }

@@ -76,7 +76,8 @@ pub fn run(
     done: &(dyn Fn(usize, usize) + Sync),
 ) -> Result<Baselines, SimulationError> {
     let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
-    // The pooled group is the largest, so it starts first and does not finish long after the single-agency baselines.
+    // The pooled group is the largest, so start it first. Otherwise it would finish long after the single-agency
+    // baselines.
     let single_agency_groups = all_agencies.iter().map(|index| vec![*index]);
     let groups: Vec<Vec<usize>> =
         [all_agencies.clone()].into_iter().chain(single_agency_groups).collect();

@@ -64,7 +64,7 @@ impl Sample {
         loss.unwrap_or(f64::NAN)
     }
 
-    /// The means of the chosen outputs of predictions, in the label's unit.
+    /// Returns the mean prediction for each index in `outputs`, in the label's units.
     pub(super) fn means(&self, predictions: &[f32], outputs: &[usize]) -> Vec<f64> {
         let sum = |output: &usize| match &self.scale {
             Some(scale) => {

@@ -242,8 +242,8 @@ fn check_leak(
         None => return Ok(()),
         Some(Leak::ConstantPerValue) => {
             suggest_person(column, context.threshold, plan);
-            // A measurement that is made once for each person, such as a birth weight, also has the same target in all
-            // rows of each value, but is not a leak.
+            // If a column is measured once per person, as birth weight is, rows with the same value can also share the
+            // same target. Such a column is not a leak.
             let is_measurement =
                 column.is_nearly_numeric() && identifier.is_none() && !is_dense(column);
             let is_personal = column.values().filter(|value| value.persons == 1).count() * 2

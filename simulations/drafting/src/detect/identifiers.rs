@@ -69,8 +69,8 @@ const EXPECTED_TIES: f64 = 10.0;
 pub(crate) enum Identifier {
     /// The column identifies rows.
     OfRows,
-    /// The column's integers never repeat, and are either strictly increasing or so close together that measurements
-    /// would repeat, but nothing else marks the column as an identifier.
+    /// The column may identify rows. The only evidence is that its integers are distinct, and either strictly increase
+    /// or lie so close together that measured values would have ties.
     Possible,
     /// The column identifies persons who have several rows.
     OfPersons,

@@ -83,7 +83,8 @@ pub(crate) struct Column {
     /// Number of non-numeric cells, including `yes` and `no`.
     pub texts: u64,
     /// False if there were too many distinct values. Values first seen before the limit was reached then have exact
-    /// counts, and the other values are not recorded.
+    /// counts, and the other values are not recorded. A column with non-integers is the exception: the counts of all
+    /// its numeric values stop at the limit.
     pub has_all_values: bool,
     /// Cells of the same randomly chosen rows in every column.
     pub sample: Vec<SampledCell>,
@@ -338,7 +339,8 @@ impl Column {
 }
 
 impl Columns {
-    /// Reads a table to its end. `person` and `categories` are column indexes; the latter are to be read as categories.
+    /// Reads a table to its end. `person` is the index of the person column, and `categories` has the indexes of the
+    /// columns to treat as categorical.
     ///
     /// # Errors
     /// If a row cannot be read.

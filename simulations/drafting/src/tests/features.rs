@@ -126,7 +126,7 @@ fn every_category_value_with_enough_rows_is_listed() {
 }
 
 #[test]
-fn a_category_without_a_common_value_is_left_out_even_on_request() {
+fn categorical_column_with_only_rare_values_is_left_out_even_if_requested() {
     let text = table_with_feature(300, |row, _| format!("name{row}"));
     for arguments in ["--category x", "--keep x", "--keep-all"] {
         let drafted = run_new(&text, arguments);

@@ -35,9 +35,9 @@ pub struct Conditions {
 
 /// A scheduled crash of an agency's process, with an optional restart.
 ///
-/// The process is killed, as by SIGKILL, during secure round `from_round`: after it has distributed its keys for the
-/// round and before it sends its vector. Only durable state survives. It restarts in time for `to_round`, if that is
-/// set. Rounds count from 0 and include the statistics round.
+/// The process is killed, as by SIGKILL, during round `from_round`: after it has distributed its keys for the round and
+/// before it sends its vector. Only durable state survives. It restarts in time for `to_round`, if that is set. Rounds
+/// count from 0 and include the statistics round.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fault {

@@ -169,8 +169,8 @@ impl Federation {
         }
         self.apply_effects(on_round)?;
         if !self.nodes.iter().any(VirtualNode::has_frames) {
-            // No frames are pending, so advance the clock. A tick spent waiting for crashed agencies brings their
-            // restart, which is scheduled in rounds, one round closer. A tick in the pause before a retry does not.
+            // No frames are pending, so advance the clock. Crashed agencies restart after a number of rounds. A tick
+            // spent waiting for them counts as one of those rounds, but a tick in the pause before a retry does not.
             let progress = self.coordinator.progress();
             let present = self.nodes.len().saturating_sub(progress.missing.len());
             let needed = usize::from(self.coordinator.job().plan().thresholds.u_min);

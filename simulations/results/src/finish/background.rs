@@ -1,5 +1,5 @@
-//! Evaluates the learning curve of a fine-tuned model in the background during training. It uses cores that are idle at
-//! the end of each round, or throughout if there are more cores than agencies.
+//! Evaluates the learning curve of a fine-tuned model in the background during training. The evaluation uses idle
+//! cores. Some cores are idle at the end of each round, and some are always idle if there are more cores than agencies.
 //!
 //! Background results need not be trusted. Each result is cached under the hash of its parameters, and is used only if
 //! replaying the evidence gives the same parameters. The replay computes missing results and reports any errors.

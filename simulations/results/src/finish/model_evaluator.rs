@@ -28,8 +28,8 @@ pub(super) struct ModelEvaluator {
     cache: Vec<([u8; 32], Normalisation, Evaluation)>,
 }
 
-/// Returns whether a model builds on a pretrained base, so that records are slow to process and few parameters are
-/// trained.
+/// Returns whether a model builds on a pretrained base. Such a model processes records slowly and has few trainable
+/// parameters.
 pub(super) fn has_base(model: &ModelSpec) -> bool {
     matches!(
         model,

@@ -114,18 +114,17 @@ fn explain_metric(summary: &Summary) -> &'static str {
     match summary.test_auc {
         None if summary.amounts.as_ref().is_some_and(|amounts| amounts.counts) => {
             "Explained deviance is the fraction by which the model reduces the Poisson deviance of a constant rate: \
-             1 is perfect, and below 0 always predicting that constant rate is better."
+             1 is perfect, and a negative value is worse than predicting that constant rate."
         }
         None if summary.amounts.is_some() => {
-            "R\u{b2} is the share of the label's variance that the model explains: 1 is perfect, and below 0 \
-             predicting the mean is better."
+            "R\u{b2} is the share of the label's variance that the model explains: 1 is perfect, and a negative value is worse than predicting the mean."
         }
         None if summary.less_is_better() => {
             "The error is the mean squared error of the predicted features, scaled like the model's inputs (for \
              example, standardised). Lower is better."
         }
         Some(_) if summary.times_to_event => {
-            "Concordance (Harrell's c) is the chance that of two records the model gives the higher \
+            "Concordance (Harrell's c) is the chance that, of two records, the model gives the higher \
              risk to the one whose event came first."
         }
         Some(_) => "AUC is the chance that the model ranks a positive record above a negative one.",

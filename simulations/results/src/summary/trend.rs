@@ -51,8 +51,8 @@ pub enum Gain {
 impl Convergence {
     /// Assesses the convergence of a run. A differentially private run with `has_default_training` counts as converged.
     /// Its curve rises to the end whatever the number of rounds, because each round spends more of the privacy budget,
-    /// and the default number of rounds already balances further training against the extra noise per round that it
-    /// would need.
+    /// and the default number of rounds already balances the benefit of more rounds against the larger noise that each
+    /// round would then need.
     pub fn from_run(curve: &[CurvePoint], run: RunProperties) -> Self {
         match run {
             RunProperties { stopped_early: true, .. }

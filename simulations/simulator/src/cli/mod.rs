@@ -96,7 +96,7 @@ pub enum Command {
     /// the aggregator that signed it.
     #[command(after_help = VERIFY_EXAMPLES)]
     Verify(VerifyArgs),
-    /// Convert a file of SAS, Stata or SPSS to Parquet or CSV, which the other commands read.
+    /// Convert a SAS, Stata or SPSS file to Parquet or CSV, which the other commands read.
     ///
     /// Value labels replace their codes, dates become dates, and special and user-defined missing values become missing.
     /// Needs Python with the package pyreadstat (`pip install pyreadstat`).
@@ -160,7 +160,7 @@ pub enum Command {
     /// Write synthetic tables for preparing analyses.
     #[command(alias = "synthesise")]
     Synthesize(LocalAnalysis<tributary_statistics::SynthesizeArgs>),
-    /// Summarise the characteristics of groups (a study's "Table 1"), with standardised differences.
+    /// Summarise the characteristics of groups (the "Table 1" of a research paper), with standardised differences.
     Table1(LocalAnalysis<tributary_statistics::Table1Args>),
     /// Estimate Kaplan-Meier curves by group, with confidence bands and a log-rank test.
     Survival(LocalAnalysis<tributary_statistics::SurvivalArgs>),
@@ -171,8 +171,8 @@ pub enum Command {
     Tables(TablesArgs),
     /// Audit the privacy of the node's pipeline from outside: noise, sensitivity, sampling, epsilon.
     ///
-    /// Runs the code of every round many times on synthetic records within a job's bounds, and compares
-    /// its output with the plan. Exit code 3 if a check fails.
+    /// Repeatedly runs the code that computes a node's noisy vector on synthetic records within a job's bounds, and
+    /// compares its output with the plan. Exit code 3 if a check fails.
     #[command(after_help = audit::EXAMPLES)]
     Audit(AuditArgs),
     /// Run a scenario over several seeds, with every combination of the values that it lists, and compare.

@@ -1,4 +1,4 @@
-//! `simulate query`: an SQL query to virtual agencies.
+//! `simulate query`: runs an SQL query on simulated agencies.
 
 use anyhow::Result;
 use tributary_federation::query::QueryRequest;

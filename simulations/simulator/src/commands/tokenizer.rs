@@ -5,7 +5,7 @@ use tributary_inference::tokenizer::{self, LearnedTokenizer, Options, job_snippe
 
 use crate::progress;
 
-/// Learns the tokenizer, and prints the lines with which a job uses it.
+/// Learns the tokenizer, and prints the job file settings that select it.
 pub fn run(args: &Options) -> Result<()> {
     let spinner = progress::steps();
     let on_progress = |tokens| spinner.set_message(format!("{tokens} of {} tokens", args.sample));

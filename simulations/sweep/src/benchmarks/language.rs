@@ -90,7 +90,7 @@ pub fn run(
         Some(format!("{} ({})", runs.iter().find(|run| row.has(run))?.rounds, row.label()))
     };
     table += &format!(
-        "Rounds or passes: {}.\n",
+        "Rounds (epochs for the pooled baseline): {}.\n",
         rows.iter().filter_map(rounds).collect::<Vec<_>>().join(", ")
     );
     if let Some(percent) = ratio.map(|ratio| (ratio - 1.0) * 100.0) {

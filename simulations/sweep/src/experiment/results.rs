@@ -68,7 +68,7 @@ pub struct Run {
     /// Learning rates of the first and last round.
     pub learning_rate: (f32, f32),
     pub momentum: f32,
-    /// Median wall-clock time of a secure round, training at all nodes included.
+    /// Median wall-clock time of a federated round, including training at all nodes.
     pub round_millis: Option<f64>,
     /// Wall-clock time.
     pub seconds: f64,
@@ -96,7 +96,8 @@ pub struct Run {
     /// The primary metric by number of completed rounds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub curve: Vec<(u32, f64)>,
-    /// Epsilon charged after each secure round, if a curve is recorded.
+    /// Cumulative epsilon after each round, including statistics and evaluation rounds. Empty unless a curve is
+    /// recorded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub epsilon_by_round: Vec<f64>,
     /// The values of the varied settings, except mode and epsilon.

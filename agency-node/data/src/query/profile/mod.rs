@@ -214,8 +214,8 @@ impl Profile {
         self.has_date_only_table || (self.days.count > 0 && self.days.count == self.cells)
     }
 
-    /// Returns the lexicographically first of the conventional missing-value markers (such as `NA`) that occur in the
-    /// column, if the column treats such markers as ordinary values and also has empty cells.
+    /// Returns the column's lexicographically first missing-value marker, such as `NA`. Returns `None` unless the
+    /// column treats such markers as ordinary values and also has empty cells.
     pub fn missing_markers(&self) -> Option<&[u8]> {
         let is_value =
             matches!(self.kind(), Kind::Texts { values: Some(_), numbers: None, days: None });

@@ -66,9 +66,9 @@ impl Measures {
         }
     }
 
-    /// Writes each row's [`Term::value`] times `weight` into `steps`, or 0 for a row whose flag in `holds` is false
-    /// because the row does not meet the condition. For each batch, this must be called once per measure, in the
-    /// query's order, because each product uses the next of a row's random numbers.
+    /// Writes each row's [`Term::value`] times `weight` into `steps`, or 0 if `holds` shows that the row does not meet
+    /// the condition. For each batch, this must be called once per measure, in the query's order, because each product
+    /// uses the next of a row's random numbers.
     #[inline(never)]
     pub(super) fn compute_steps(
         &mut self,

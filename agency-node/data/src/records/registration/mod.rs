@@ -183,7 +183,7 @@ impl Records {
             let all: Vec<&str> = columns.iter().chain(tied).map(String::as_str).collect();
             missing_settings.add_file_key(
                 format!(
-                    "only half of the rows are in files that have the columns {}",
+                    "only half of the rows are in files that have the columns {}, so a single row could decide whether the table has these columns",
                     tied.join(", ")
                 ),
                 format!("columns = {}", serde_json::Value::from(all)),
@@ -247,8 +247,8 @@ fn resolve_columns(
     let is_inferred =
         |name: &String| mapping.infers_formats() && !declared.contains_key(&column_key(name));
     let Findings { column_formats, types, typed, optional, ambiguous, outliers, .. } = findings;
-    // The format of a column in `optional` (few cells are evidence for that format) is dropped if the column has a
-    // stored type, which suffices to read the cells. Otherwise it is kept.
+    // `optional` lists the columns whose format was inferred from only a few cells. Drop such a format if the column
+    // has a stored type, which suffices to read the cells.
     let has_type =
         |name: &String| !mapping.has_column_types() || mapping.column_type(name).is_some();
     column_formats

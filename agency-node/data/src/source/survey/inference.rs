@@ -92,8 +92,8 @@ impl FileEvidence {
     }
 }
 
-/// Whether at least one cell supports a format, and at most one cell per `EVIDENCE_RATIO` supporting cells contradicts
-/// it.
+/// Whether a format has supporting cells, and they outnumber the contradicting cells by at least `EVIDENCE_RATIO` to
+/// one.
 fn has_consensus(supporting: u64, contrary: u64) -> bool {
     supporting > 0 && is_rare(contrary, supporting)
 }

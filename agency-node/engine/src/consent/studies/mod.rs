@@ -99,7 +99,7 @@ pub enum StudyStatus {
     Expired(String),
 }
 
-/// The ways in which a job may be authorised when neither its study nor the terms of use refuse it.
+/// How a job may be authorised, provided that neither its study nor the terms of use rule it out.
 pub(super) struct JobAccess {
     /// Whether the policy may authorise the job without a steward's approval.
     pub(super) by_policy: bool,
@@ -223,7 +223,7 @@ pub(super) fn check_access(
     }
     if let Some(project) = &study.project {
         if study.charter {
-            return not_covered(format!("is the project {project}, not a study"));
+            return not_covered(format!("is the charter of the project {project}, not a study"));
         }
         if case.spec.project != study.project {
             return not_covered(format!("is only for jobs of the project {project}"));

@@ -213,7 +213,7 @@ fn with_persons_as_units_each_is_clipped_as_a_whole() {
 }
 
 #[test]
-fn the_unit_decides_what_is_summed_and_persons_need_a_column() {
+fn statistics_count_privacy_units_and_person_level_needs_a_person_column() {
     let (data, mut spec) = table_of_persons();
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
     let layout = ParameterLayout::from_model(&model, 1, 1);
@@ -294,7 +294,8 @@ fn record_level_release_rejects_a_table_grouped_by_person() {
 
 #[test]
 fn person_chunks_keep_addition_depth_within_the_bound() {
-    // Any two adjacent microbatches, or chunks, together hold more rows than one full microbatch or chunk.
+    // A person is never split, so a chunk may be partly empty. Two adjacent chunks still hold more rows than one full
+    // chunk, so the number of chunks at most doubles. The same holds for microbatches.
     for records in [1, 255, 5000, 100_000, MAX_RECORDS_PER_NODE as usize] {
         let depth_within_chunk = 2 * SUM_GROUP_ROWS.min(records).div_ceil(MICROBATCH) + 1;
         let depth_across_chunks = 2 * records.div_ceil(SUM_GROUP_ROWS) + 1;

@@ -405,8 +405,7 @@ impl Engine {
         match yearly.filter(|yearly| cost.is_some() && yearly.committed_with_job > yearly_limit) {
             Some(yearly) if yearly.min_epsilon >= yearly_limit => Err(budget_spent(format!(
                 "dataset {dataset}: the policy allows epsilon {yearly_limit} a year, and in this budget's accounting \
-                 even the smallest release counts as {:.3}: raise max_epsilon_per_year above that value, or lower the \
-                 budget's limit (`agency-node budget tighten`)",
+                 even the smallest release counts as {:.3}: raise max_epsilon_per_year above that value",
                 yearly.min_epsilon
             ))),
             Some(yearly) => Err(budget_spent(format!(

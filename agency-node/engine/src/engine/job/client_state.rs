@@ -19,8 +19,8 @@ pub(in crate::engine) struct ClientState {
     pending: Option<PendingUpdate>,
 }
 
-/// The new client state that was computed with the latest vector, which may have been sent. `context` is the hash that
-/// identifies the attempt.
+/// The new client state, computed together with the latest vector. That vector may already have been sent. `context` is
+/// the hash that identifies the attempt.
 struct PendingUpdate {
     round: u32,
     context: Digest,

@@ -223,7 +223,7 @@ impl ActiveJob {
     }
 
     /// Returns the running attempt's context hash if its vector is masked and no later phase has begun. The upload can
-    /// then resume from the last byte that the aggregator received.
+    /// then resume from the first chunk that the aggregator lacks.
     pub(super) fn resumable_upload(&self) -> Option<[u8; 32]> {
         self.running.as_ref().and_then(RunningAttempt::resumable_upload)
     }

@@ -21,8 +21,8 @@ use super::cached_vector::CachedVector;
 pub(in crate::engine) struct NoisePool {
     /// At most one noise vector. It is moved out when used, so it can never be used twice.
     noise: Option<(NoiseKey, PreparedNoise)>,
-    /// The number of survivors for which the latest attempt was calibrated, among the attempts whose noise depends on
-    /// that number.
+    /// The number of survivors for which noise was last calibrated. Attempts whose noise does not depend on that number
+    /// leave it unchanged.
     last_survivors: Option<u16>,
     /// Held only so that the precomputed tables of the job's usual noise samplers stay cached.
     _usual_samplers: Vec<DiscreteGaussian>,

@@ -80,8 +80,8 @@ fn query_answer_matches_the_tables_within_the_noise() {
         };
         assert_eq!(*group, Label::Text(label.to_owned()));
         assert!((n.value.unwrap() - 500.0).abs() < 6.0 * deviation, "{n:?}");
-        // Each unit of noise shifts the mean by 5, which is half the width of the bounds, divided by the row count
-        // (500, taken as 450 because it is noisy). The tolerance is six standard deviations times a margin of 1.5.
+        // Each unit of noise shifts the mean by about 5 / 450: half the width of the bounds, divided by a low estimate
+        // of the noisy row count (truly 500). The tolerance is six standard deviations times a margin of 1.5.
         assert!((x.value.unwrap() - mean).abs() < 6.0 * deviation * 5.0 * 1.5 / 450.0, "{x:?}");
     }
     for engine in &federation.engines {

@@ -262,7 +262,7 @@ fn pending_and_accepted_offers_are_limited_by_slots() {
 }
 
 #[test]
-fn reconnect_during_an_attempt_is_allowed_only_before_upload() {
+fn reconnect_during_an_attempt_is_allowed_only_while_the_vector_awaits_upload() {
     let (mut federation, _) = with_two_jobs();
     assert!(federation.engines[0].may_reconnect(true), "idle jobs allow a reconnection");
     let (epoch_facts, view) = (federation.agree_keys(1), federation.view(0));

@@ -15,7 +15,7 @@ use crate::fixtures::certified::{certify, open_from};
 use crate::fixtures::{Federation, JOB, TABLE, job_without_noise, outgoing_messages, policy};
 use crate::policy::Policy;
 
-/// A job that is over, at its last certified state.
+/// A finished job with its last certified state.
 struct FinishedJob {
     federation: Federation,
     state: ModelState,

@@ -167,7 +167,7 @@ fn describe_operation(kind: Operation) -> String {
     } else if kind.is_evaluation() {
         "counts and losses that evaluate a model"
     } else {
-        "sums that a job needs before it trains"
+        "statistics that a job computes before training"
     };
     format!("{}: {description}", kind.name())
 }

@@ -32,7 +32,7 @@ Examples:
 pub struct PlanArgs {
     #[command(flatten)]
     dir: DataDirArg,
-    /// Only this dataset [default: every one].
+    /// Forecast only for this dataset [default: all datasets].
     #[arg(long, value_name = "NAME")]
     dataset: Option<String>,
     /// The job that would run.

@@ -64,8 +64,8 @@ pub enum Dataset {
     ///
     /// The new mapping must fit the file; otherwise the old one stays. The daemon may keep running. A job in progress
     /// keeps its records in memory, so it sees the new mapping only after the node restarts. As after a change to the
-    /// dataset's file, the job may then need a new approval, and a job with differential privacy and an evaluation ends
-    /// at this node if its records have changed.
+    /// dataset's file, the job may then need a new approval. If the job uses both differential privacy and evaluation
+    /// rounds, it ends at this node when its records change.
     Map {
         #[command(flatten)]
         dataset: DatasetArgs,

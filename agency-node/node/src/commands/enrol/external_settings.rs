@@ -1,5 +1,5 @@
-//! `enrol --settings`: an externally managed `node.toml`, for example from Kubernetes, without the settings that
-//! enrolment determines.
+//! `enrol --settings`: builds `node.toml` from an externally managed settings file, for example from Kubernetes. That
+//! file must omit the settings that enrolment determines.
 //!
 //! The agency's name and the aggregator's pinned signing key never come from that file.
 

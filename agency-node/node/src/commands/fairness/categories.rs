@@ -20,7 +20,7 @@ const BANDS: usize = 6;
 /// Maximum displayed length of a cell, in characters.
 const MAX_CELL_CHARS: usize = 60;
 
-/// A column while it is read.
+/// Accumulates a column's cells as the records are read.
 pub(super) struct Column {
     name: String,
     /// The code of each distinct text, numbered in order of first appearance.

@@ -29,7 +29,7 @@ pub enum Job {
         #[command(flatten)]
         dir: DataDirArg,
         /// The job's name or hash prefix, as printed by `job show`. Required if several training jobs are in progress.
-        /// Without it, every job in progress is ended, including queries.
+        /// If it is omitted, the command ends the one training job, if any, and all queries in progress.
         job: Option<String>,
     },
     /// Show the aggregator's signed checkpoints that this node has stored, or check a job log against them. A rewritten

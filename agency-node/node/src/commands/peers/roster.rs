@@ -19,8 +19,8 @@ use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::state::storage::Change;
 
-/// A roster that has this node's own key and the pinned key of the aggregator. Only such a roster has a fingerprint that may
-/// be shown, because showing it vouches for these two keys to the other agencies.
+/// A roster that has this node's own key and the pinned key of the aggregator. A roster's fingerprint may be shown only
+/// after this check, because showing it vouches for these two keys to the other agencies.
 #[derive(Debug)]
 pub(crate) struct CheckedRoster {
     roster: Roster,

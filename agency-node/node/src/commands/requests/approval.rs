@@ -1,4 +1,4 @@
-//! Drafts, signs and stores a steward's approval of a job or study. The caller supplies the check of its validity.
+//! Drafts, signs and stores a steward's approval of a job or study. The caller supplies the function that validates it.
 
 use anyhow::{Context, bail};
 use time::format_description::well_known::Rfc3339;

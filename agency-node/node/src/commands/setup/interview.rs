@@ -1,6 +1,6 @@
 //! A series of questions whose answers are saved one by one, so that an interrupted set-up does not ask them again.
 //!
-//! The file is plain text, so no secret is asked for here.
+//! The answers are saved as plain text, so do not use this module to ask for secrets.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
-//! Lists pending requests, and why each is waiting. They are the offered jobs that are not running or need approval
-//! again, and the undecided studies.
+//! Lists pending requests, and why each is waiting. A pending request is an undecided study, or an offered job that
+//! either is not running or needs approval again.
 
 use std::fmt;
 

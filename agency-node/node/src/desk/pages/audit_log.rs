@@ -50,7 +50,7 @@ fn verdict(verification: anyhow::Result<VerifiedAuditLog>) -> Markup {
         Ok(VerifiedAuditLog { head, gaps }) => html! {
             p {
                 "The audit log is valid: " (head.length) " entries, each with this node's signature, and none is missing at the end. "
-                "Its head is " code.hash { (head.length) ":" (head.hash) } ": keep a note of it off this machine."
+                "Its head is " code.hash { (head.length) ":" (head.hash) } ": record this value somewhere other than on this machine."
             }
             @if gaps > 0 {
                 p.problem { "Number of gaps (runs of lost entries) that the log reports: " (gaps) "." }

@@ -54,7 +54,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
             @for account in &accounts { (account) }
             p.note {
                 "The budget ledger has " (ledger.head().length) " entries. Its head is "
-                code.hash { (ledger.head().length) ":" (ledger.head().hash) } ": keep a note of it off this machine."
+                code.hash { (ledger.head().length) ":" (ledger.head().hash) } ": record this value somewhere other than on this machine."
             }
         };
         Ok(PageContent::new("Budget", main))
@@ -67,7 +67,7 @@ fn budget_summary(status: &BudgetStatus, year: Option<f64>) -> Markup {
     html! {
         p.note {
             "The totals are epsilon at delta " (format!("{:e}", status.delta)) " for each " (status.unit.to_string())
-            ", over all jobs. A job's share of the limit is not its epsilon divided by the limit: " "shares add up approximately, whereas epsilon grows more slowly than the number of jobs."
+            ", over all jobs. A job's share of the limit is not its epsilon divided by the limit: " "the jobs' shares add up to roughly the fraction of the budget that is spent, whereas their combined epsilon is less than the sum of their epsilons."
         }
         (facts(&[
             ("limit", status.limit.to_string()),

@@ -11,7 +11,7 @@ use maud::html;
 use crate::desk::gate::error_page;
 use crate::desk::{Authentication, Desk, PageContent};
 
-/// Lifetime of the cookie that marks a sign-out. It is longer than identity providers keep a session.
+/// Lifetime of the cookie that marks a sign-out. The cookie must outlast the identity provider's session.
 const SIGNED_OUT_SECONDS: i64 = 90 * 24 * 3600;
 
 /// Renders the confirmation page of the link.

@@ -180,7 +180,7 @@ async fn refusal_or_dataset_change_before_passkey_confirmation_blocks_the_approv
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passkey_has_unlocked() {
+async fn only_the_datasets_steward_sees_facts_about_its_records_after_a_passkey_unlock() {
     let (_root, dir, job) = node_with_pending_job().await;
     // The largest x in the table is 9.
     let mut cards = crate::fixtures::queries::card("x = { number = { min = 0, max = 9 } }");

@@ -71,8 +71,8 @@ impl Halt {
                         return None;
                     }
                 }
-                // No ledger was reported. Limit the resolution to length 0, so that it covers no ledger besides the
-                // absorbed one.
+                // No ledger was reported. Limit the resolution to length 0, so that it excuses no unknown ledger.
+                // `check` still accepts the absorbed ledger, because that ledger's heads are stored.
                 None => entries = entries.or(Some(0)),
             }
         }
@@ -141,8 +141,8 @@ impl ReportedHead {
         self.is_checked = true;
     }
 
-    /// Returns the ledger's mark if it has changed. Nothing is reported until the ledger records some privacy spending,
-    /// so that setting up a node again before its first job causes no halt.
+    /// Returns the ledger's mark if it differs from the last one sent. Nothing is reported until the ledger records
+    /// some privacy spending, so that setting up a node again before its first job causes no halt.
     pub fn next_update(&mut self, ledger: &BudgetLedger) -> Option<LedgerMark> {
         let may_report = self.is_checked && ledger.has_released();
         let current_mark = self.marks.as_ref().filter(|_| may_report)?.mark(ledger.head());

@@ -72,7 +72,7 @@ async fn non_prefix_ledger_halts_the_node_until_resolved() {
             fixture.check(fixture.mark(&forked_ledger(entries + 1, fork, "x"))).await.is_some()
         );
         assert!(resolve(&fixture.storage, None).await.unwrap());
-        // The aggregator has seen this node's ledger.
+        // Once the aggregator reports this node's own ledger, the resolved halt is deleted.
         assert_eq!(fixture.check(fixture.mark(&forked_ledger(5, 5, ""))).await, None);
         assert_eq!(fixture.storage.halt().await.unwrap(), None);
     }
@@ -123,7 +123,7 @@ async fn replaced_node_resumes_only_after_absorbing_all_spending() {
 }
 
 #[test]
-fn head_is_reported_only_after_the_check_and_a_first_release() {
+fn head_updates_are_sent_only_after_the_ledger_check_and_some_spending() {
     let (identity, at) = (tributary_secagg::Identity::generate().unwrap(), "2026-01-01T00:00:00Z");
     let mut reported_head = ReportedHead::new(HeadHasher { salt: vec![1] });
     let mut ledger = BudgetLedger::replay(&[]).unwrap();

@@ -114,7 +114,7 @@ pub(super) async fn apply(
         Change::Decide { job, decision } => {
             let text = serde_json::to_string(decision);
             let text = text.map_err(|e| StorageError::Corrupt(e.to_string()))?;
-            // Clear the mark that a steward has been asked, so that the node can ask again once an approval expires.
+            // Clear the `asked` flag, so that the node can ask again once an approval expires.
             for clear_pending_flag in [
                 "UPDATE request SET asked = 0 WHERE job = ?",
                 "UPDATE study SET asked = 0 WHERE hash = ?",
@@ -263,7 +263,7 @@ impl Storage {
     }
 
     /// Returns the jobs with this hash prefix whose approval requests were deleted to stay within the limit on stored
-    /// requests. Their time of first offer is unknown.
+    /// requests. `first_seen` is empty, because it was deleted with the request.
     ///
     /// # Errors
     /// Fails on database errors.

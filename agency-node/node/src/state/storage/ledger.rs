@@ -1,4 +1,4 @@
-//! Stores the budget ledger's entries in the database, and updates the head file after each. That file holds the
+//! Stores the budget ledger's entries in the database, and updates the head file after each entry. That file holds the
 //! ledger's length and last hash, which reveals a rollback of the database. The `book` table holds the entries, and the
 //! `anchor` table holds the sequence number of the first entry for which the head file was updated.
 

@@ -1,4 +1,4 @@
-//! Stores data stewards' passkeys and who requested each job or study.
+//! Stores data stewards' passkeys and the requester of each job or study.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +69,7 @@ impl Storage {
         rows.iter().map(|text| from_json(text)).collect()
     }
 
-    /// Stores the requester of a known job or study, replacing a different stored one.
+    /// Stores or replaces the requester of a known job or study.
     ///
     /// # Errors
     /// Fails on database errors.

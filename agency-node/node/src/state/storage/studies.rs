@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_steward_is_asked_again_when_an_approval_has_ended() {
+    async fn decided_study_is_pending_again_once_a_steward_is_asked_again() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
         offer(&storage, "a", "2026-01-02", "2026-01-01T00:00:00Z").await;
@@ -176,7 +176,8 @@ mod tests {
         storage.mark_notified("a").await.unwrap();
         deny(&storage, "a").await;
         assert_eq!(storage.count_pending_studies().await.unwrap(), 0, "the study is decided");
-        // The node re-evaluates the study and finds that the decision is no longer valid.
+        // The node asks again when a decision is no longer valid, as when an approval expires. The denial above stands
+        // in for such a decision.
         assert!(storage.mark_steward_asked("a").await.unwrap());
         assert_eq!(storage.waiting_for_steward().await.unwrap(), ["a"]);
         assert_eq!(storage.studies_not_notified().await.unwrap().len(), 1);

@@ -92,8 +92,8 @@ fn gradient_strategy_depends_only_on_the_job() {
             && gradient_strategy::needs_separate_passes(&with_mixed_uses())
     );
     let steps = json!([{ "op": "linear", "x": 0, "weight": "w" }]);
-    // With 2^17 parameters, a microbatch of 2 just reaches the threshold of 2^16 parameters per record of the
-    // microbatch, from which each record gets its own backward pass.
+    // Each record gets its own backward pass if `parameters / microbatch` is at least 2^16. With 2^17 parameters, a
+    // microbatch of 2 just reaches that threshold.
     let large = |microbatch| {
         let model = graph(&json!([{ "shape": [1, 1 << 17] }]), &steps, &[("w", &[1, 1 << 17])]);
         Graph { microbatch, ..model }

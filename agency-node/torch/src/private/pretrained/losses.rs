@@ -1,8 +1,8 @@
 //! Batched losses of several texts, without gradients.
 //!
-//! For a short text, loading the base model's weights dominates the time, and batching shares that cost. Logits are
-//! computed in vocabulary chunks that fit the CPU cache. Do not use this module on an agency's records: through
-//! rounding errors, one text's loss depends on the other texts in the batch.
+//! For a short text, a forward pass spends most of its time reading the base model's weights from memory, and batching
+//! shares that cost. Logits are computed in vocabulary chunks that fit the CPU cache. Do not use this module on an
+//! agency's records: through rounding errors, one text's loss depends on the other texts in the batch.
 
 use tch::{Kind, Tensor};
 use tributary_training::TokenLosses;

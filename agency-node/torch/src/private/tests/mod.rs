@@ -113,7 +113,7 @@ pub(super) fn norm(values: &[f64]) -> f64 {
     values.iter().map(|v| v * v).sum::<f64>().sqrt()
 }
 
-/// Sum of the units' gradients, each clipped, by the naive loop.
+/// Clips each unit's gradient and returns the sum, as the reference result.
 pub(super) fn naive_clipped(gradients: &[Vec<f64>], clip: f64) -> Vec<f64> {
     let mut sum = vec![0.0; gradients[0].len()];
     for gradient in gradients {

@@ -31,7 +31,7 @@ pub(super) struct Pass {
     row: Vec<f32>,
     /// Scratch buffer for one patch.
     patch: Vec<f32>,
-    /// The logits. The backward pass replaces them with the gradient of the loss with respect to them.
+    /// The logits. The backward pass replaces each logit with the loss's derivative with respect to that logit.
     pub(super) output: Vec<f32>,
 }
 

@@ -26,8 +26,8 @@ impl Weights {
         Self { filters, forward, bias }
     }
 
-    /// Adds `factor` times a gradient to the weights. The gradient consists of `weight`, `[outputs, inputs]`, and
-    /// `bias`, one row.
+    /// Adds `factor` times a gradient to the weights. The gradient consists of `weight` (shape `[outputs, inputs]`) and
+    /// `bias` (one row).
     pub(super) fn step(&mut self, weight: &Panels<f32>, bias: &Panels<f32>, factor: f32) {
         let mut row = vec![0.0; self.forward.rows()];
         for (filter_index, filter) in self.filters.chunks_exact_mut(row.len()).enumerate() {

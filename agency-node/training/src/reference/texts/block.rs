@@ -12,7 +12,7 @@ const QUERY: usize = 0;
 const KEY: usize = 1;
 const VALUE: usize = 2;
 const OUTPUT: usize = 3;
-/// The first feed-forward layer. `DOWN` is the second, and `OUTPUT` is the attention output projection.
+/// `UP` and `DOWN` are the first and second feed-forward layers. `OUTPUT` is the attention output projection.
 const UP: usize = 4;
 const DOWN: usize = 5;
 

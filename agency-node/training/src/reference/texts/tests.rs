@@ -1,4 +1,5 @@
-//! Tests of the text trainer on a synthetic base model, including that one text cannot affect the result of another.
+//! Tests of the text trainer on a synthetic base model. They also check that one text cannot affect the result of
+//! another.
 
 use std::path::Path;
 

@@ -49,7 +49,7 @@ impl BackupFile {
         Ok(Self { path: path.to_owned(), contents, base })
     }
 
-    /// Reads the backup's index. Returns `None` if a version without incremental backups made the file.
+    /// Reads the backup's index. Returns `None` if the file was written by a version that predates incremental backups.
     ///
     /// # Errors
     /// If the backup file or its index is damaged.

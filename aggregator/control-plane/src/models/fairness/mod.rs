@@ -27,8 +27,8 @@ use crate::view::View;
 static COMPUTATION_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// Loads a job's fairness results and any waiver of its fairness gate, or returns `None` if the job has no fairness
-/// evaluation. The model state may be gigabytes, so it is read only for models without hidden layers whose attribution
-/// (each agency's estimated influence on the gap between groups) needs the clip norm.
+/// evaluation. The model state may be gigabytes, so it is loaded only if attribution (each agency's estimated influence
+/// on the gap between groups) needs the adaptive clip norm. Only models without hidden layers can need it.
 ///
 /// # Errors
 /// From the store.

@@ -55,7 +55,7 @@ impl FileSender {
     /// Adds a job's stored model state or sum as a file. Does nothing if the value does not exist.
     ///
     /// # Errors
-    /// From the store.
+    /// If the store cannot be read.
     pub async fn add_stored(
         &mut self,
         path: String,

@@ -176,7 +176,7 @@ fn check_study(status: &StudyStatus, dataset: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Drafts the job for all agencies but those in `refusal_reasons`, which has the reason for each.
+/// Drafts the job without the agencies in `refusal_reasons`, which maps each excluded agency to the reason.
 fn attempt(
     request: &DraftRequest,
     scope: &Scope<'_>,

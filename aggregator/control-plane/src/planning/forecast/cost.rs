@@ -18,7 +18,7 @@ pub(super) struct CostCalculator<'a> {
 pub(super) struct ComposedCost {
     /// The composed epsilon at the budget's delta.
     pub(super) epsilon: f64,
-    /// The approximate factor to multiply the job's epsilon by to stay within the limit.
+    /// The approximate factor by which the job's epsilon can be scaled without exceeding the limit.
     pub(super) factor: f64,
 }
 
@@ -75,8 +75,8 @@ fn cost(privacy: &JobPrivacy, terms: &AccountTerms) -> Option<Spent> {
         rdp.push((*part, per_release * f64::from(*count)));
         gaussian.push((*part, price.map_or(UNPRICED, |price| price.total_for(*count))));
     }
-    // No privacy unit is both trained on and held out, so only the larger of the total cost on the training data and
-    // the total cost on the held-out data counts.
+    // No privacy unit is both trained on and held out, so the costs are summed separately for the training data and the
+    // held-out data, and only the larger sum counts.
     let sum = |costs: &[(Part, f64)]| Part::max_total_cost(costs, |sum, cost| sum + cost);
     Some(Spent { rdp: sum(&rdp), gaussian: sum(&gaussian) })
 }

@@ -38,7 +38,7 @@ fn in_queue(job: &JobStatus) -> String {
         _ if job.held => held(),
         Some(WaitReason::Held) => held(),
         Some(WaitReason::AgenciesMissing { agencies }) => format!(
-            "The job waits for {} to connect with the dataset {}, and then starts automatically. An operator can contact them.",
+            "The job waits for {} to connect and offer the dataset {}, and then starts automatically. An operator can contact them.",
             names(agencies),
             job.dataset
         ),
@@ -186,7 +186,7 @@ mod tests {
             (json!({}), "take it from the queue"),
             (json!({"held": true}), "on hold"),
             (json!({"reason": "<new cause>"}), "queue: &lt;new cause&gt;"),
-            (reason("agencies-missing"), "nih, va to connect with the dataset flights"),
+            (reason("agencies-missing"), "nih, va to connect and offer the dataset flights"),
             (reason("agencies-outdated"), "software update at nih, va"),
             (reason("project-not-joined"), "steward at nih, va to join"),
             (reason("no-capacity"), "other jobs to end"),

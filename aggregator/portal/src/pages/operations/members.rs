@@ -65,7 +65,7 @@ pub fn people(all: &[PersonState], search: &str) -> Markup {
     let row = |person: &&PersonState| {
         let (tone, state) = match person.access {
             Access::Enrolled => (Tone::Success, "enrolled"),
-            Access::Ended => (Tone::Plain, "ended"),
+            Access::Ended => (Tone::Plain, "ended: single sign-on no longer grants this role"),
             Access::Revoked => (Tone::Plain, "revoked"),
         };
         let account = person.account.as_ref();

@@ -40,8 +40,8 @@ pub(in crate::hub) struct FailedJob {
 }
 
 impl Hub {
-    /// Suspends a job for a later retry, after an error that affects only this job or that its task could not recover
-    /// from by waiting.
+    /// Suspends a job for a later retry, either because an error affects only this job, or because the job's task could
+    /// not wait the error out.
     pub(in crate::hub) fn set_aside(
         &mut self,
         id: &str,

@@ -1,4 +1,5 @@
-//! Withholds a study (data access request) from any agency whose dataset a project hides from the study's requester.
+//! Withholds a study (data access request) from an agency if a project hides that agency's dataset from the study's
+//! requester.
 //!
 //! This is needed for studies that were requested before the project existed, because those requests were not checked
 //! against the project.

@@ -1,5 +1,5 @@
-//! Tests of job ranks in offers, which tell nodes which reservation has priority, and of deadlocks at nodes that ignore
-//! the rank.
+//! Tests of job ranks in offers, and of deadlocks at nodes that ignore the rank. The rank tells a node which job may
+//! reserve privacy budget and a training slot first.
 
 use super::*;
 

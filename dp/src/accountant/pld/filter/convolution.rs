@@ -182,8 +182,8 @@ fn convolve(a: &[f64], b: &[f64]) -> Vec<f64> {
     sums
 }
 
-/// Truncates both tails. A small upper-tail mass becomes infinite loss, and a lower-tail mass within the same allowance
-/// moves to the lowest remaining point.
+/// Truncates both tails. Each loses at most [`TRUNCATION_SHARE`] times the mass at infinity. The upper tail's mass
+/// becomes infinite loss, and the lower tail's mass moves to the lowest remaining point.
 fn truncate_tails(mut pld: LossGrid) -> LossGrid {
     let allowance = TRUNCATION_SHARE * pld.infinity;
     let mut upper_tail = 0.0;

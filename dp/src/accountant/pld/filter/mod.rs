@@ -149,7 +149,8 @@ impl GaussianLimit {
         Some(Self { mu_squared: limit.mu_squared.min(self.mu_squared), ..limit })
     }
 
-    /// Whether amounts of `other` are valid bounds in this account without conversion, regardless of the two limits.
+    /// Whether amounts in the currency of `other` remain upper bounds in this account's currency without conversion.
+    /// The accounts' `mu_squared` limits do not matter.
     pub fn bounds(&self, other: &Self) -> bool {
         let jump_excess_rate = |limit: &Self| limit.leak / (2.0 * limit.decay + 1.0);
         let covers_jumps =

@@ -93,9 +93,9 @@ impl Tails {
 ///
 /// A jump l has the density `exp(-d l)` for `l > 0` and `exp((d+1) l)` otherwise, times `d (d+1) / (2d+1)`, which is
 /// the same for both neighbouring datasets. A jump adds `exp(-d e) / (2d+1)` to the curve of releasing nothing
-/// (`exp((d+1) e) / (2d+1)` for `e < 0`), and X is the mean of this function over the Gaussian loss. The part of X from
-/// `e < 0` lies between 0 and the same mean with `exp(e)` as the numerator, which is given by the second tail term of
-/// G.
+/// (`exp((d+1) e) / (2d+1)` for `e < 0`), and X is the mean of this function at `u = e - L`, where L is the Gaussian
+/// loss. For `u < 0` the function is at most `exp(u) / (2d+1)`, so those losses contribute between 0 and G's second
+/// tail term divided by `2d+1`.
 pub(super) struct PrivacyProfile {
     mu: f64,
     decay: f64,

@@ -18,7 +18,7 @@ use super::normal::hockey_stick;
 use crate::accountant::functions::exp;
 use crate::error::DpError;
 
-/// Share of delta allowed for the probability in the tails that are cut off the privacy loss distributions.
+/// Share of delta set aside for the truncated tails of the privacy loss distributions.
 const TRUNCATION_DELTA_SHARE: f64 = 1e-3;
 /// The bisection for epsilon stops once `(high - low) / high` is at most this value, and returns `high`.
 const PRECISION: f64 = 1e-8;

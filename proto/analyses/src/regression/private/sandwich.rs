@@ -81,8 +81,8 @@ pub(super) fn estimate(
         let row = bread.row(index);
         let (scale, error) = (scales[index], covariance[(index, index)].sqrt());
         let noise_error = noise_covariance[(index, index)].sqrt();
-        // Noise can move a rare level's coefficient to a point where its Fisher information is overestimated by this
-        // factor.
+        // Noise can move a rare level's coefficient to a point where its Fisher information is overestimated by the
+        // factor `inflation`.
         let inflation = libm::exp(scale * noise_error);
         let relative_noise =
             inflation * information_noise * dot(row, row) / dot(row, unwhiten.row(index));

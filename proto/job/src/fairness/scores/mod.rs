@@ -158,7 +158,7 @@ impl Attribution {
     }
 }
 
-/// Returns the mean score and the number of all agencies' records in the attribution round.
+/// Returns the attribution round's mean score and record count, both over all agencies.
 pub(crate) fn mean_score(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<(f64, f64)> {
     let max_score = Scores::from_state(spec, plan, state)?.influence?.max_score;
     let (sum, sigma) = plan.attribution_sum(state)?;

@@ -160,7 +160,7 @@ impl GateSpec {
     }
 }
 
-/// Validates both sections against the rest of a job whose data and model are valid.
+/// Validates `[fairness]` and `[repair]` against the rest of the job. The job's data and model must already be valid.
 pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
     let mut mistakes = ErrorCollector::default();
     let binary = matches!(job.data.label.values, LabelValues::Binary { .. });

@@ -1,5 +1,5 @@
-//! The origin of a base model, for display, for a steward's download command and for PEFT, which finds the base model
-//! by its name on the hub.
+//! The origin of a base model. It is shown to users, and is used by a steward's download command and by PEFT, which
+//! finds the base model by its name on the hub.
 //!
 //! The origin is informational; the hash in the job identifies the model.
 

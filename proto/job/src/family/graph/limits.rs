@@ -70,7 +70,8 @@ impl Graph {
         require(bytes <= MAX_BYTES, "model", problem)
     }
 
-    /// Returns the per-record cost of the trained part (every round) and of the frozen part (once).
+    /// Returns the per-record cost of the trained part, which runs in every round, and of the frozen part, which runs
+    /// once.
     pub fn record_costs(&self) -> [RecordCost; 2] {
         let max =
             RecordCost { activations: u64::MAX, multiply_adds: u64::MAX, operations: u64::MAX };

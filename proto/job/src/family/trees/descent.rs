@@ -59,7 +59,7 @@ impl ForestGrower {
     }
 
     /// Adds the gain of each candidate split to the statistics of the split's column. The gain is
-    /// `sum^2 / noise^2 - 1`, averaged over the outputs, where `sum` is the contrast of the split's tree level alone.
+    /// `sum^2 / noise^2 - 1`, averaged over the outputs, where `sum` is the single-level contrast at the split's level.
     pub(super) fn record_gains(&self, parameters: &mut [f32], sums: &[f64], noise: f64) {
         if noise <= 0.0 {
             return;

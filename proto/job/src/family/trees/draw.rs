@@ -95,8 +95,8 @@ pub(super) fn column_probabilities(statistics: &[f32]) -> Vec<f64> {
     probabilities_from_evidence(columns.map(|column| mean_excess(column, 1)), has_enough_evidence)
 }
 
-/// Returns a column's mean excess signal per evaluation, less two standard errors under pure noise. Each evaluation
-/// averages `squares` squared values.
+/// Returns a column's mean excess signal per evaluation, less two standard errors under pure noise. `column` holds the
+/// column's two statistics. Each evaluation is the mean of `squares` squared signals, such as one per model output.
 pub(super) fn mean_excess(column: &[f32], squares: usize) -> f64 {
     let (evaluations, sum) = (f64::from(column[0]), f64::from(column[1]));
     if evaluations > 0.0 {

@@ -16,7 +16,7 @@ use crate::plan::attempt::{AttemptKind, Summands};
 use crate::plan::{OperationPlan, PlanError};
 use crate::release::{Round, StateAccess, training};
 
-/// Bytes that are read at a time to be hashed.
+/// Size of the read buffer for hashing, in bytes.
 const HASH_CHUNK_BYTES: usize = 4 * CHUNK_LANES;
 
 /// A job's state with its model-sized vectors in scratch storage. Clones share those vectors.
@@ -29,7 +29,7 @@ pub struct SpooledState {
     parameters: usize,
     /// The bytes of [`ModelState::vectors_mut`].
     vectors: Vec<Blob>,
-    /// The bytes of the best evaluation's parameters; empty if there is none.
+    /// The encoded parameters of the model that has scored best in an evaluation so far; empty if there is none.
     best: Blob,
     hash: Digest,
 }

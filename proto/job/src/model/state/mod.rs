@@ -212,7 +212,7 @@ impl ModelState {
 
     /// Applies one training round with the gradient `sum / (scale * batch)`. A state without a second moment uses
     /// heavy-ball SGD; otherwise the job's server rule or Adam is used. `sums` has one value per parameter, which is an
-    /// integer unless a rotation was inverted.
+    /// integer except with the compact encoding, whose random rotation the caller has already inverted.
     ///
     /// `batch` is the public expected batch size: the sampling rate times the agencies' total records. `training_round`
     /// counts from 0.

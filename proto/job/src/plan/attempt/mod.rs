@@ -15,7 +15,7 @@ use crate::version::Version;
 /// Minimum number of training rounds for a job to skip failed rounds instead of reserving budget for spare attempts.
 const MIN_ROUNDS: u32 = 4;
 
-/// How an attempt is carried out. Up to manifest version 12 all attempts are tolerant.
+/// How an attempt is carried out. Up to manifest version 12, all attempts tolerate dropouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AttemptKind {

@@ -192,8 +192,9 @@ fn sum_at(sums: &[f64], at: usize) -> f64 {
 }
 
 impl CompiledFormula<'_> {
-    /// Evaluates the formula for a group; `None` is NULL. In a noise replicate, `sums` ends with one extra value per
-    /// table of sums, -1 or 1, which moves a quantile to the lower or upper end of its histogram band.
+    /// Evaluates the formula for a group; `None` is NULL. In a *noise replicate* (a copy of the sums with simulated
+    /// noise added, from which confidence intervals are estimated), `sums` ends with one extra value per table of sums,
+    /// -1 or 1, which moves a quantile to the lower or upper end of its histogram band.
     pub(super) fn value(&self, sums: &[f64], labels: &[Label]) -> Option<f64> {
         match self {
             Self::Number(number) => Some(*number),

@@ -41,8 +41,8 @@ pub struct ModelSelection {
 
 /// Minimum number of held-out persons at which an evaluation counts each person once. The person then contributes the
 /// mean of their records. The alternative, clipping the sum of their records, biases the measured accuracy by up to 2
-/// percentage points. Counting each person once avoids this bias but lowers the signal-to-noise ratio. With fewer
-/// persons than this, the added error from noise exceeds the bias.
+/// percentage points. Counting each person once avoids this bias but lowers the signal-to-noise ratio. Below this
+/// minimum, the added error from noise exceeds the bias.
 const MIN_PERSONS_TO_COUNT_ONCE: f64 = 5000.0;
 
 pub(super) struct Evaluation;
@@ -77,7 +77,7 @@ impl Plan {
         self.for_operation(Operation::Evaluation)
     }
 
-    /// Returns which parameters would be released as the model if the job ended in this state.
+    /// Identifies the parameters that would be released as the model if the job ended in this state.
     #[must_use]
     pub fn model_selection(&self, state: &ModelState) -> ModelSelection {
         let (completed_evaluations, planned_evaluations) =

@@ -211,9 +211,9 @@ impl JobSpec {
         self.open.noise.fill(self);
     }
 
-    /// Takes the method and the shape of trees from the job whose model this one continues, unless the job file sets
-    /// them. Defaults differ between manifest versions, and a model can only be continued with the tree settings with
-    /// which it was trained.
+    /// For boosted trees, copies the tree-building method and the tree shape from the job whose model this job
+    /// continues to train, unless the job file sets them. Defaults differ between manifest versions, and a model can
+    /// only be continued with the tree settings with which it was trained.
     pub fn inherit_defaults_from(&mut self, earlier: &Self) {
         if self.privacy.mode.is_private() == earlier.privacy.mode.is_private() {
             self.open.trees.inherit(&mut self.model, &earlier.model);

@@ -33,7 +33,8 @@ const MAX_RATE_WITH_MOMENTUM: (f64, f64) = (10.0, 15.0);
 /// tables.
 const MOMENTUM: f32 = 0.9;
 
-/// Minimum and maximum default rounds. A round takes at least a fifth of a second.
+/// Minimum and maximum default rounds. The maximum limits the job's duration, assuming about 0.2 s or more per round in
+/// a real federation.
 const DEFAULT_ROUNDS_RANGE: (f64, f64) = (100.0, 400.0);
 
 /// The final learning rate as a fraction of the first. The fraction is small because the noise of the last steps

@@ -86,7 +86,7 @@ impl Fairness {
         self.passes() || self.waiver.is_some()
     }
 
-    /// Copies the waiver and the number of earlier jobs, which the sums do not determine, from `stated`.
+    /// Copies the waiver and the number of earlier jobs from `stated`, because they cannot be recomputed from the sums.
     pub(super) fn with_stated(self, stated: Self) -> Self {
         Self { waiver: stated.waiver, earlier: stated.earlier, ..self }
     }

@@ -58,7 +58,7 @@ impl ForeignAuthority {
     /// lists, if it has any.
     ///
     /// # Errors
-    /// [`ForeignFault`] if they cannot.
+    /// [`ForeignFault`] if the agency's certificates cannot be accepted.
     pub fn check(&self, now: SystemTime) -> Result<Option<SystemTime>, ForeignFault> {
         let (lists, expiry) = self.parse_revocation_lists()?;
         self.verifier(lists)?;

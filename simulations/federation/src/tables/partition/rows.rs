@@ -55,7 +55,7 @@ impl Rows {
         self.key_by_text.len()
     }
 
-    /// Returns a row's partition key.
+    /// Returns the number of a row's partition key.
     pub(super) fn key(&self, row: u32) -> usize {
         self.key_by_row.get(row as usize).map_or(0, |key| *key as usize)
     }

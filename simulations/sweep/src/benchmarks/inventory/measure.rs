@@ -1,6 +1,6 @@
-//! Trains one sweep cell of the inventory benchmark, a text classifier for descriptions of AI use cases. Predictions
-//! are made for each agency's own test rows. Many agencies have too few descriptions to train alone or to form a test
-//! set.
+//! Trains one sweep cell of the inventory benchmark, whose task is to classify descriptions of AI use cases.
+//! Predictions are made for each agency's own test rows. Many agencies have too few descriptions to train alone or to
+//! form a test set.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -58,7 +58,8 @@ impl<'a> Agencies<'a> {
         let mut trainer = self.trainer.lock().unwrap_or_else(PoisonError::into_inner);
         let (trainer, job) = (trainer.as_mut(), &cell.job);
         let silos: Vec<&Dataset> = self.tables.silos.iter().map(|(_, silo)| silo).collect();
-        // The one model for all agencies: trained on the pooled rows if `passes` is set, and otherwise federated.
+        // The one model for all agencies: trained on the pooled rows if the cell has a baseline's training schedule
+        // (`passes`), and otherwise federated.
         let shared = match (cell.method, cell.passes) {
             (TrainingMethod::Alone, _) => None,
             (_, Some(passes)) => Some(passes.train(trainer, job, &silos, |_, _, _| Ok(()))?),

@@ -40,8 +40,8 @@ pub(super) struct Line {
     pub(super) is_proper: bool,
     /// Whether there is text between a closing quotation mark and the next delimiter.
     pub(super) has_trailing_text: bool,
-    /// Whether the line contains a complete quoted cell that has content other than quotation marks and [is not a
-    /// gap](is_gap_between_texts).
+    /// Whether a quoted cell opens and closes on this line. A cell does not count if it is empty, holds only quotation
+    /// marks, or [begins and ends with the delimiter](is_gap_between_texts).
     pub(super) has_quoted_cell: bool,
     /// Whether a complete quoted cell has no delimiter, quotation mark or surrounding white space, and so would not
     /// have needed quoting.

@@ -1,5 +1,5 @@
-//! A zero-copy fast path for *simple* lines, each of which is one row however the file's multiline quoted cells are
-//! recognised. Nearly all lines are simple.
+//! A zero-copy fast path for *simple* lines. A simple line is exactly one row, whichever rule is used to recognise
+//! multiline quoted cells. Nearly all lines are simple.
 //!
 //! A simple line has as many cells as the header, not all of them empty, and quotation marks only around whole cells.
 //! All other lines are left to [`super::records`].

@@ -139,8 +139,8 @@ impl ParquetTable {
         schema.columns().iter().map(|column| column.path().string()).collect()
     }
 
-    /// Removes the columns that this file lacks or cannot read as cells, such as lists. Returns for each original
-    /// column whether it was kept.
+    /// Removes the columns that this file lacks or cannot read as cells, such as lists. Returns one flag per original
+    /// column, which is true if the column was kept.
     fn retain_available(&self, columns: &mut Vec<String>) -> Vec<bool> {
         let leaves = self.leaf_names();
         let leaves = Names::new(leaves.iter().map(String::as_bytes));

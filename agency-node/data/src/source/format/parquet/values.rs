@@ -411,7 +411,8 @@ mod tests {
         ] {
             assert_eq!(text(|row| put_decimal(value, scale, 0, row)), expected);
         }
-        // The result is independent of the formats declared or inferred for other columns.
+        // Applying a decimal-comma format to the cell does not change its number, even if the cell keeps its exact
+        // text.
         let comma = ColumnFormat { decimal: Some(','), ..ColumnFormat::default() };
         for (value, expected) in
             [(52_412, 52.412), (1_234_567_890_123_456_500, 1_234_567_890_123_456.5)]

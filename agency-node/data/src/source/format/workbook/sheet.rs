@@ -51,7 +51,8 @@ impl SheetRow {
     }
 }
 
-/// The name of the only visible worksheet that has cells and is not named like documentation.
+/// Returns the name of the only visible, non-empty worksheet. If there are several, those with a name in
+/// `DOCUMENTATION` are ignored.
 pub(crate) fn default_sheet(path: &Path) -> Result<String, DataError> {
     open(path, None).map(|(_, name)| name)
 }

@@ -28,7 +28,7 @@ fn a_job_reads_a_hidden_column_only_if_a_steward_has_approved_it() {
 
 /// The approval predates the decision to hide the column, so the job pauses until a new approval names that column.
 #[test]
-fn a_job_that_a_steward_has_approved_stops_when_the_card_hides_what_it_reads() {
+fn approved_job_pauses_when_one_of_its_columns_becomes_hidden() {
     let mut fixture = ConsentFixture::new();
     assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
     let approve = |fixture: &mut ConsentFixture, hidden: &[&str]| {
@@ -51,7 +51,7 @@ fn a_job_that_a_steward_has_approved_stops_when_the_card_hides_what_it_reads() {
 
 /// The job is already accepted, so it pauses for a steward's review instead of being refused for a missing column.
 #[test]
-fn a_job_stops_when_the_card_hides_what_it_reads() {
+fn job_that_needed_no_approval_pauses_when_one_of_its_columns_becomes_hidden() {
     let mut fixture =
         ConsentFixture::with_policy_change(|policy| policy.approval = Rules::not_required());
     fixture.assert_all_accept();

@@ -243,7 +243,7 @@ pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
             newest.length
         );
     }
-    // If the head file exists, the comparison with that file above has shown that the export is complete.
+    // If the head file exists, the check above has shown that the export is complete.
     let has_head = storage.ledger_head().read()?.is_some();
     let mut ledger = BudgetLedger::replay(&entries)?;
     let missing = entries.get(lines.len()..).unwrap_or_default();
@@ -294,7 +294,7 @@ pub(crate) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
     end_jobs(dir, &storage, Some(&mut ledger), ROLLBACK_END_REASONS).await?;
     halt::resolve(&storage, None).await?;
     println!(
-        "entries up to {} are written off; every budget in this ledger counts as spent. Data about other people can be \
+        "any lost entries up to {} are written off; every budget in this ledger counts as spent. Data about other people can be \
          registered as new datasets",
         head_text(&lost_head)
     );

@@ -115,8 +115,8 @@ impl Database for PushdownSession {
                 "(SELECT c{column} FROM {table} WHERE c{column} {predicate} ORDER BY 1 LIMIT 1)"
             )
         };
-        // The recursive step uses a lateral join, because EXPLAIN would not show the plan of a scalar subquery in its
-        // place. The `=` prefix on each value distinguishes an empty text from the NULL that ends the recursion.
+        // The recursive step uses a lateral join, because EXPLAIN would omit the step's plan if the step were a scalar
+        // subquery. The `=` prefix on each value distinguishes an empty text from the NULL that ends the recursion.
         let statement = format!(
             "WITH RECURSIVE values_so_far (latest) AS (SELECT {} UNION ALL SELECT larger.* \
              FROM values_so_far AS so_far LEFT JOIN LATERAL {} AS larger ON true WHERE so_far.latest IS NOT NULL) \

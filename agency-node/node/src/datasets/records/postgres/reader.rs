@@ -16,7 +16,8 @@ use super::types::Type;
 /// Timeout for rolling back and closing.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Number of cells at which a batch is sent, if a researcher's query determines the row width.
+/// Number of cells at which a batch is sent early. It applies to `Cursor` and `Statement` requests, whose rows a
+/// researcher's query can make very wide.
 const MAX_BATCH_CELLS: usize = 1 << 18;
 
 /// Sets a savepoint, and disables sorting and JIT compilation. For a `GROUP BY` on buckets of a numeric column, the
@@ -132,8 +133,8 @@ impl Reader<'_> {
     }
 
     /// Runs SQL commands and forwards their rows, with the columns at `column_indices`, or with all columns if that is
-    /// `None`. Returns whether there were rows and the receiver still exists. `count` is the running total of rows, by
-    /// which they are numbered.
+    /// `None`. Returns whether there were rows and the receiver still exists. `count` is the number of rows read so
+    /// far, and is used to number the rows.
     async fn send(
         &mut self,
         commands: String,

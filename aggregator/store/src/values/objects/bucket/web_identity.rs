@@ -1,4 +1,5 @@
-//! Temporary credentials by `AssumeRoleWithWebIdentity` of the AWS Security Token Service (STS), version 2011-06-15.
+//! Obtains temporary credentials by calling `AssumeRoleWithWebIdentity` on the AWS Security Token Service (STS),
+//! version 2011-06-15.
 //!
 //! The credential provider of the `object_store` crate is not used. It sends the token in the query string, which ends
 //! up in logs, and it cannot be told to discard credentials that the bucket has refused.
@@ -36,7 +37,7 @@ pub struct WebIdentity {
     pub token_file: PathBuf,
 }
 
-/// The credentials of a role, renewed at half of their lifetime.
+/// The credentials of a role, renewed halfway through their lifetime.
 #[derive(Debug)]
 pub(super) struct RoleSession {
     identity: WebIdentity,

@@ -78,7 +78,8 @@ fn indexed_mode_uses_indexes_and_query_strings_never_reach_sql() {
     }
     let _pool = server.pool("transaction");
     let records = server.records_with(Some("transaction"), QUERY, "", INDEXED);
-    // Without an index, listing each distinct value would scan the table, so the database sums all rows instead.
+    // To filter by `ward`, the node first looks up that column's distinct values to find the matching spellings.
+    // Without an index, this lookup would scan the table, so the database sums all rows instead.
     assert!(
         checked_sums(&records, &local_snapshot, &cost_query(Some(heart_ward_filter())))
             .covers_all_rows

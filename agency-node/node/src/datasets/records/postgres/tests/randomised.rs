@@ -70,7 +70,7 @@ impl CaseGenerator {
         choices[self.random_below(choices.len())].clone()
     }
 
-    /// Returns a random item of these lists, each a text whose items are split at `separator`.
+    /// Splits each string in `lists` at `separator`, and returns one of the items at random.
     fn one_of(&mut self, lists: &[&str], separator: char) -> String {
         self.pick(&lists.iter().flat_map(|list| list.split(separator)).collect::<Vec<_>>())
             .to_owned()
