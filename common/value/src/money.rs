@@ -141,7 +141,8 @@ impl<'a> AmountParser<'a> {
             || CURRENCIES.iter().find_map(|name| text.strip_suffix(name).filter(is_word_start));
         let found =
             text.strip_prefix(is_currency_symbol).or_else(|| text.strip_suffix(is_currency_symbol));
-        self.take(found.or_else(strip_leading_code).or_else(strip_trailing_code))
+        // Codes come first, because `US$` and `R$` end with a symbol.
+        self.take(strip_leading_code().or_else(strip_trailing_code).or(found))
     }
 }
 
@@ -165,7 +166,7 @@ mod tests {
 
     #[test]
     fn dash_after_the_decimal_separator_of_a_currency_amount_is_not_a_minus() {
-        for (text, sign, number) in [("CHF 12.-", 1.0, "12.00"), ("Fr. 1,234.-", 1.0, "1,234.00"), ("1.234,- €", 1.0, "1.234,00"), ("CHF -12.-", -1.0, "12.00"), ("CHF 12.50-", -1.0, "12.50"), ("12.-", -1.0, "12.")] {
+        for (text, sign, number) in [("CHF 12.-", 1.0, "12.00"), ("Fr. 1,234.-", 1.0, "1,234.00"), ("1.234,- €", 1.0, "1.234,00"), ("CHF -12.-", -1.0, "12.00"), ("CHF 12.50-", -1.0, "12.50"), ("12.- US$", 1.0, "12.00"), ("12.-", -1.0, "12.")] {
             assert_eq!(strip_accounting_notation(text), Some((sign, number.to_owned())), "{text}");
         }
     }

@@ -104,7 +104,7 @@ fn agencies_answer_a_query_and_are_charged_once() {
     expect_words(
         "plan",
         &plan,
-        &["for each kind (red, green, blue)", "0.36 % of a reference budget"],
+        &["grouped by kind (red, green, blue)", "0.36 % of a reference budget"],
     );
     assert!(
         federation.nodes.iter().all(|node| node.charges().is_empty()),

@@ -253,7 +253,7 @@ fn the_page_is_self_contained_and_safe() {
 #[test]
 fn learning_curve_title_reports_a_worsening_metric() {
     let mut summary = example();
-    summary.learning_curve[0].auc = Some(1.0);
+    summary.learning_curve[0].test_auc = Some(1.0);
     assert!(page(&summary, &example_job_log()).contains("falls from 1.000"));
 }
 

@@ -289,7 +289,7 @@ mod tests {
         let job = JOB.replace(privacy_settings, "").replace("\"record\"", "\"none\"");
         let modes = "seeds = 1\n[[vary]]\nmode = [\"none\", \"record\"]\nepsilon = 2.0";
         let problem = cells_with_job(&job, modes).unwrap_err().to_string();
-        let expected = "privacy.delta: is missing or not a number: mode \"record\" needs it";
+        let expected = "privacy.delta: is missing or not a number: mode \"record\" needs a value";
         assert!(problem.contains(expected), "{problem}");
         let chosen = cells_with_job(&job, &format!("{modes}\nprivacy.delta = 1e-6")).unwrap();
         let clips = chosen.iter().map(|cell| cell.job.privacy.clip_norm).collect::<Vec<_>>();

@@ -593,7 +593,7 @@ fn two_person_rule_needs_two_distinct_valid_approvals() {
         Approval { steward: "joe".into(), ..approval() }.sign(&single_approver.jane).unwrap();
     single_approver.approve(signed);
     assert!(
-        single_approver.pending_reason().contains("the policy requires 2 people"),
+        single_approver.pending_reason().contains("the policy requires 2 approvers"),
         "{}",
         single_approver.pending_reason()
     );
@@ -656,7 +656,7 @@ fn a_passkey_approves_under_the_same_rules_as_a_key_file() {
     let by_joe = Approval { steward: "joe".into(), ..approval() };
     fixture.consent.passkeys.insert("joe".into(), jane.passkey.clone());
     fixture.approve(jane.approve(&by_joe));
-    assert!(fixture.pending_reason().contains("requires 2 people"));
+    assert!(fixture.pending_reason().contains("requires 2 approvers"));
     let joe = Authenticator::new(ORIGIN);
     fixture.consent.passkeys.insert("joe".into(), joe.passkey.clone());
     fixture.approve(joe.approve(&by_joe));
