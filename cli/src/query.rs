@@ -43,7 +43,7 @@ Examples:
 
 const ANALYSIS_EXPLANATION: &str = "With --data the analysis runs on local files: DATADIR/AGENCY/TABLE.csv is the table of one simulated agency. No privacy budget is spent, and --epsilon none gives exact results.
 
-With --identity it runs at real agencies and costs each of them --epsilon. Only sums over all agencies are unmasked, with noise, and an analysis that was run before costs nothing. --plan shows the cost and the precision first.";
+With --identity it runs at real agencies and costs each of them --epsilon. Only sums over all agencies are unmasked, with noise, and an analysis that was run before costs nothing. --plan shows the cost and the precision without running the analysis.";
 
 /// For each analysis: its name, its required arguments for the usage line, and the arguments of two examples.
 const ANALYSES: [(&str, &str, [&str; 2]); 4] = [

@@ -102,7 +102,7 @@ pub fn clip_in_place(contribution: &mut [f64], clip: f64) -> f64 {
     norm
 }
 
-/// Bound eta, relative to the clip norm, on what rounding adds to one unit's influence on an f64 sum
+/// Returns eta, which bounds (relative to the clip norm) how much rounding increases one unit's influence on an f64 sum
 /// of at most `terms` clipped contributions, in any order of summation.
 ///
 /// The computed sum differs from the exact one by at most `gamma_m * sum_i |g_ij|` in coordinate j, hence by

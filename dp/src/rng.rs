@@ -1,6 +1,6 @@
 //! The only source of randomness for sampling, rounding and noise: ChaCha20 with a 256-bit seed.
 //!
-//! Training code never uses this generator, and its seed never leaves the process.
+//! Trainers, which compute the gradients, never use this generator, and its seed never leaves the process.
 
 use std::fmt;
 use std::hint::black_box;

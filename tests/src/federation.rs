@@ -97,7 +97,7 @@ impl Federation {
         node.expect("an agency of this federation")
     }
 
-    /// A job of all agencies.
+    /// Returns a job in which all agencies take part.
     pub fn job(&self, rounds: u32) -> Job {
         Job::new(self.agencies(), rounds)
     }

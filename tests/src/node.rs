@@ -21,7 +21,7 @@ impl Node {
         Self::with_program(agency, &binaries::path(Program::AgencyNode), root)
     }
 
-    /// As [`Node::new`], with the program of another build.
+    /// As [`Node::new`], but runs the executable `program`, such as one from another build.
     pub fn with_program(agency: &str, program: &Path, root: &Path) -> Self {
         Self { daemon: tributary_launcher::Node::new(agency, program, root, root), process: None }
     }
@@ -88,7 +88,7 @@ impl Node {
         self.daemon.add_dataset(name, &path, options).unwrap();
     }
 
-    /// Changes a file of the data directory.
+    /// Edits a file in the data directory. Panics if `change` leaves the text unchanged.
     pub fn edit(&self, file: &str, change: impl Fn(&str) -> String) {
         let path = self.dir().join(file);
         let before = fs::read_to_string(&path).expect("a file of the data directory");

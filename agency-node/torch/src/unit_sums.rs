@@ -1,8 +1,9 @@
 //! A network with its parameters, and gradient sums over batches of any kind of input.
 //!
-//! The gradient of an input row (one example) must be bit-identical whatever the other rows of its microbatch and its
-//! position among them. libtorch guarantees neither, so the independence probe ([`probe_independence`]) tests both on
-//! this machine, once per network. If the probe fails, rows are computed one at a time, which guarantees independence.
+//! The gradient of an input row (one example) must be bit-identical regardless of the other rows in its microbatch and
+//! of its position among them. libtorch guarantees neither, so the independence probe ([`probe_independence`]) tests
+//! both on this machine, once per network. If the probe fails, rows are computed one at a time, which guarantees
+//! independence.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

@@ -461,7 +461,7 @@ fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
 }
 
 #[test]
-fn eight_billion_parameters_at_2048_tokens_stay_within_the_plan_and_24_gb() {
+fn eight_billion_parameters_at_2048_tokens_fit_the_memory_estimate_and_24_gb() {
     let Some(python) = python() else { return };
     let job = include_str!("../../../proto/job/src/family/transformers/llama-8b.toml");
     let JobSpec { model, data, .. } = JobSpec::from_toml(job).unwrap();

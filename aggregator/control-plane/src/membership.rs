@@ -23,7 +23,7 @@ use crate::{studies, unix_now};
 /// Time between two checks of all open work. A sign-in causes a check at once.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A job or a study that is not over.
+/// A job or study that has not ended.
 struct OpenWork {
     id: WorkId,
     project: Option<String>,
@@ -72,7 +72,8 @@ pub async fn current_roles(
 /// Cancels the jobs and closes the studies of people who have lost their role or their project membership. A failure is
 /// logged, and the next check tries again.
 pub async fn end_lost_work(store: &Store, settings: Option<&SignInConfig>, service: &Actor) {
-    // The work is read before the membership, so that the work of a new member is never judged by an older member list.
+    // The work is read before the membership, so that a new member's work is never checked against a member list from
+    // before they joined.
     let work_by_member = match open_work(store).await {
         Ok(work_by_member) => work_by_member,
         Err(error) => return tracing::warn!("membership will be checked again later: {error}"),

@@ -14,7 +14,7 @@ pub enum JobPhase {
     Offering,
     /// Agencies are agreeing on the pairwise keys of a key epoch.
     Keying,
-    /// A secure round runs.
+    /// A secure aggregation round is in progress.
     Round,
     /// The job is paused between two attempts, for the reason in [`Progress::pause`].
     Waiting,
@@ -50,8 +50,8 @@ pub struct Progress {
     /// Agencies that are connected and take no part at the moment, each with the reason.
     #[serde(default)]
     pub sits_out: BTreeMap<String, String>,
-    /// Agencies that delay the job by deferring it. `None` in progress stored by older versions, which list them only
-    /// in `step`.
+    /// Agencies that have deferred the job, for example to await approval, each with the reason. `None` in progress
+    /// stored by older versions, which list them only in `step`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deferrals: Option<Vec<AgencyRefusal>>,
     /// Survivors of the last certified round.

@@ -46,7 +46,7 @@ pub struct RoundEntry {
     pub state_hash: String,
     /// The round certificate, in hex.
     pub certificate: String,
-    /// Bytes that all nodes sent in this round, protocol frames only.
+    /// Total bytes of the protocol frames that the nodes sent in this round.
     pub bytes_up: u64,
     /// Milliseconds from start to certificate.
     pub millis: u64,

@@ -293,7 +293,7 @@ fn one_stall_admits_only_one_extra_upload() {
 #[test]
 fn a_node_that_is_still_computing_renews_the_deadline_up_to_a_limit() {
     // Each case has the elapsed time in halves of the training timeout, the node that reports that it is computing, and
-    // whether the round continues without node 0. The limit is 20 timeouts, or 40 halves.
+    // whether the round completes without node 0. The limit is 20 timeouts, or 40 halves.
     for (halves, computing, round_continues) in [(30, 0, false), (4, 1, true), (42, 0, true)] {
         let mut f = Federation::new();
         f.connect_all();

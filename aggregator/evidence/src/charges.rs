@@ -1,6 +1,6 @@
 //! The privacy cost of the attempts in a job log: the charged releases by kind, and epsilon after each round.
 //!
-//! Every attempt that a node may have charged privacy budget for is counted, even if no sum was unmasked. This module
+//! An attempt counts if any node may have charged it to its privacy budget, even if no sum was unmasked. This module
 //! uses only the log's counts and the plan's releases, not states or models.
 
 use std::collections::BTreeMap;

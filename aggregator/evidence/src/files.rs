@@ -1,9 +1,9 @@
 //! The files of a job's evidence, as `aggregator job export` and simulations write them.
 //!
 //! They are `manifest.json` (canonical bytes), `rounds.jsonl` (the signed job log, one entry per line) and
-//! `sums/NNNN.bin` (the published sum of each certified round, u32 lanes, little endian). A job that continues
-//! another's model also has `start/` with that job's `manifest.json`, `state.bin` and `certificate.bin`. This module
-//! only reads; [`crate::replay`] verifies.
+//! `sums/NNNN.bin` (the published sum of each certified round, packed little-endian at the plan's lane width). A job
+//! that continues another's model also has `start/` with that job's `manifest.json`, `state.bin` and `certificate.bin`.
+//! This module only reads; [`crate::replay`] verifies.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -139,7 +139,7 @@ pub(crate) fn constant_as_number(constant: &Constant) -> Option<f64> {
     }
 }
 
-/// Returns whether any number within the bounds can satisfy the comparison.
+/// Returns whether any number within the bounds can satisfy the comparison, treating `<` as `<=` and `>` as `>=`.
 fn is_satisfiable(comparison: Comparison, operand: f64, min: f64, max: f64) -> bool {
     match comparison {
         Comparison::Less | Comparison::LessOrEqual => operand >= min,

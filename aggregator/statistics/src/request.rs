@@ -94,7 +94,7 @@ pub trait Request: Sync {
     /// Compiles the options into the analysis that the agencies run.
     ///
     /// # Errors
-    /// Fails on every mistake that can be detected from the schema, before any privacy budget is spent.
+    /// If the options do not fit the schema. All such errors must be reported here, before any privacy budget is spent.
     fn compile(&self, schema: &Schema) -> anyhow::Result<Analysis>;
 
     /// Whether the schema must keep lists of more than 100 numeric codes, which are otherwise reduced to their bounds.

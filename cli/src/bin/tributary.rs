@@ -1,4 +1,4 @@
-//! The program `tributary`: calls the library.
+//! The entry point of the `tributary` command, which `tributary_cli` implements.
 
 use std::process::ExitCode;
 

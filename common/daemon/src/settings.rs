@@ -16,7 +16,7 @@ pub struct ConfigError {
 /// Reads and parses a configuration file. `made_by` names the command that creates it, for the error message.
 ///
 /// # Errors
-/// If it is missing, or `parse` refuses it.
+/// If the file is missing or unreadable, or `parse` rejects it.
 pub fn load<T>(
     path: PathBuf,
     made_by: &str,

@@ -282,7 +282,8 @@ impl Client {
 /// One attempt at a request; its argument reports progress.
 type Attempt<'a> = dyn FnMut(&mut dyn FnMut(&str)) -> Result<(), Failure> + 'a;
 
-/// Returns the complete download under `model_dir` that the record in `record_dir` names.
+/// Reads the download record in `record_dir`, and returns the model that it names if its files under `model_dir` are
+/// complete.
 fn recorded_download(model_dir: &Path, record_dir: &Path) -> Option<Model> {
     let record = read_json(&record_dir.join(DOWNLOAD_RECORD)).ok()?;
     let text = |field: &str| record.get(field).and_then(Value::as_str).map(str::to_owned);

@@ -32,7 +32,7 @@ fn distance(first: &[i64], second: &[i64], sigma: f64) -> f64 {
     let pairs = first.iter().zip(&second);
     let chi2: f64 = pairs
         .map(|(a, b)| {
-            assert!(a + b > 10.0, "a bin has {a} and {b}");
+            assert!(a + b > 10.0, "too few samples in a bin for a chi-square test: {a} and {b}");
             ((m / n).sqrt() * a - (n / m).sqrt() * b).powi(2) / (a + b)
         })
         .sum();

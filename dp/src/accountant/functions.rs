@@ -83,7 +83,7 @@ pub(crate) fn ln_1p(x: f64) -> f64 {
     if (-0.29..0.41).contains(&x) { twice_atanh(x / (2.0 + x)) } else { ln(1.0 + x) }
 }
 
-/// The largest power of two that is not above a positive number.
+/// Rounds a positive number down to a power of two.
 pub(crate) fn power_of_two_below(x: f64) -> f64 {
     f64::from_bits(x.to_bits() & !MANTISSA_MASK)
 }

@@ -24,11 +24,11 @@ impl JobPrivacy {
     /// parameters, count and data partition of the main releases; the noise multiplier in those parameters is ignored.
     ///
     /// With [`Accountant::Losses`], the whole job also fits into a new privacy budget (account) of that epsilon and
-    /// delta, so that no agency with such a budget refuses it. This takes about 1 % more noise than the target alone at
-    /// sampling rates of at least 0.1, and more for small rates and few releases: 5 % for 22 releases at 0.01, and 8 %
-    /// or more at 0.001. All parties compute bit-identical results, because the search uses no math library. The
-    /// exception is a job that cannot fit such an account with any amount of noise, which falls back to Renyi
-    /// calibration.
+    /// delta, so that no agency with such a budget refuses the job. Fitting the budget takes about 1 % more noise than
+    /// the target alone at sampling rates of at least 0.1, and more for small rates and few releases: 5 % for 22
+    /// releases at 0.01, and 8 % or more at 0.001. All parties compute bit-identical results, because the search uses
+    /// no math library. The exception is a job that cannot fit such an account with any amount of noise, which falls
+    /// back to Renyi calibration.
     ///
     /// # Errors
     /// If a parameter is outside its domain, if the target cannot be met, or if the noise does not fit
@@ -113,7 +113,7 @@ impl UncalibratedReleases {
         let others =
             others.iter().map(|other| price(limit, other)).collect::<Result<Vec<_>, _>>()?;
         let others_cost = Part::max_total_cost(&others, |a, b| a + b);
-        // Only other releases that use the same units reduce the available budget.
+        // Only other releases whose data partition overlaps this one reduce the available budget.
         let overlapping: Vec<_> =
             others.into_iter().filter(|(other, _)| part.overlaps(*other)).collect();
         let overlapping = Part::max_total_cost(&overlapping, |a, b| a + b);

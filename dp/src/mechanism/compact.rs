@@ -24,9 +24,10 @@ const LN_INVERSE_BETA: f64 = 34.538_78;
 const SHARED_BIAS: f64 = 1.0 / 65_536.0 + 1.0 / (1_u64 << 40) as f64;
 
 /// Bound on how much floating-point error in the rotation adds to the L2 change that one privacy unit causes, relative
-/// to the clip norm. Each of at most two transforms takes at most 20 levels of additions and one scaling, each exact up
-/// to u = 2^-53 relative to the vector's L2 norm. Each of two neighbouring sums thus errs by at most `2 * 24 u` of its
-/// norm, which is at most 2^26 clip norms. The total is 96 * 2^26 u = 7.2e-7.
+/// to the clip norm. The rotation applies at most two Hadamard transforms. A transform has at most 20 levels of
+/// additions and one scaling. Each of these has an error of at most u = 2^-53 relative to the vector's L2 norm, so 24 u
+/// per transform is a safe bound. Each of two neighbouring sums thus errs by at most `2 * 24 u` of its norm, which is
+/// at most 2^26 clip norms. The total is 96 * 2^26 u = 7.2e-7.
 pub(crate) const ROTATION_ERROR: f64 = 1e-6;
 
 /// Compact encoding of a release.
@@ -55,8 +56,8 @@ impl Compact {
 /// `D^2 = M^2 + d/4 + sqrt(2 ln(1/beta)) (M + sqrt(d)/2)` with `M = before + sqrt(d) 2^-16` (see `SHARED_BIAS`).
 /// Kairouz, Liu, Steinke 2021 repeat their rounding until this bound holds; here a vector is rounded only once.
 ///
-/// With the same randomness the difference of two roundings is, coordinate by coordinate, the
-/// stochastic rounding of the difference, with randomness that is uniform whatever the data is.
+/// If two vectors are rounded with the same randomness, then in each coordinate the difference of the results is
+/// distributed as a stochastic rounding of the vectors' difference, whatever the data are.
 pub(super) fn rounded_distance(before: f64, d: f64) -> f64 {
     let root = d.sqrt();
     let mean = before + root * SHARED_BIAS;

@@ -1,9 +1,8 @@
 //! The discrete Gaussian sampler: exact up to a stated total variation distance.
 //!
-//! It depends only on sigma and a random generator. Most samples
-//! cost one table lookup without a branch, but values of the tails cost a search, so that the running
-//! time depends a little on what was drawn: draw noise before a round opens ([`PreparedNoise`]), not
-//! while a peer can time it.
+//! It depends only on sigma and a random generator. Most samples cost one table lookup without a branch, but values in
+//! the tails need a search, so the running time depends a little on what was drawn: draw noise before a round opens
+//! ([`PreparedNoise`]), not while a peer can time it.
 //!
 //! A table reads the 32-bit words of the generator lazily: a sample is determined by 128 bits, but the first 32 suffice
 //! unless they equal those of a CDF threshold. The number of words that a vector consumes therefore depends on the
@@ -43,7 +42,7 @@ pub struct DiscreteGaussian {
 static IN_USE: Mutex<BTreeMap<u64, Weak<TableSum>>> = Mutex::new(BTreeMap::new());
 
 impl DiscreteGaussian {
-    /// A sampler whose parameter is `sigma` or, by a few units in the last place, larger.
+    /// Creates a sampler whose parameter equals `sigma` or exceeds it by a few units in the last place (ULPs).
     ///
     /// # Errors
     /// If `sigma` is outside [0.5, 2^28].

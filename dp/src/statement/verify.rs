@@ -14,7 +14,8 @@ use crate::error::DpError;
 const TOLERANCE: f64 = 1e-9;
 
 impl PrivacyStatement {
-    /// Recomputes the budget ledger's epsilon from the stated release parameters, counts and delta.
+    /// Recomputes the job's epsilon from the stated release parameters, counts and delta. This epsilon holds against
+    /// the aggregator with the tolerated colluders, and is the one that budget ledgers record.
     ///
     /// # Errors
     /// [`DpError::NoGuarantee`] in mode `none`, or any error caused by invalid parameters.
@@ -55,8 +56,8 @@ impl PrivacyStatement {
     }
 
     /// Recomputes everything and compares: texts exactly, numbers to a relative tolerance of 1e-9. The software's
-    /// version and the job's description in `about` are not derived and not compared, except that an audit's lower
-    /// bound above epsilon refutes the statement.
+    /// version and the job's description in `about` are not checked. However, the statement is rejected if the audit's
+    /// lower bound in `about` exceeds epsilon.
     ///
     /// # Errors
     /// [`DpError::Mismatch`] with the first claim that does not hold.

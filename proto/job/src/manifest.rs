@@ -51,7 +51,8 @@ pub struct Manifest {
     pub roster: Vec<RosterEntry>,
     /// Ed25519 key that signs the aggregator's protocol messages, hex.
     pub aggregator_key: String,
-    /// A hex-encoded value that distinguishes two submissions of the same specification.
+    /// Distinguishes two submissions of the same specification. An aggregator uses the job's name, a hyphen and hex
+    /// digits; a simulation uses [`simulated_nonce`].
     pub nonce: String,
     /// The certified state of the job whose model this one continues. If absent, the model is initialised from the
     /// job's seed.
@@ -168,7 +169,7 @@ impl Manifest {
             let text = format!("version {} does not support continuing another job", self.version);
             return Err(ManifestError::Start(text));
         }
-        // Require one spelling of the hashes, so that equal jobs have equal manifests.
+        // Require lower-case hex for the hashes, so that equal jobs have equal manifests.
         let is_hash =
             |text: &String| Digest::from_hex(text).is_ok_and(|hash| hash.to_string() == *text);
         if [&start.job, &start.state_hash].into_iter().all(is_hash) {

@@ -62,7 +62,7 @@ fn manifest(spec: &JobSpec, version: u32, records: u64) -> Manifest {
 
 /// Parses a job file, using the fixed noise defaults of earlier software releases for statistics, evaluation and
 /// fairness. The current defaults depend on epsilon, but are ordinary settings and not part of a manifest version.
-fn with_released_noise(text: &str, file: &toml::Table) -> JobSpec {
+fn parse_with_legacy_noise_defaults(text: &str, file: &toml::Table) -> JobSpec {
     let lacks = |section: &str, key: &str| file.get(section).and_then(|s| s.get(key)).is_none();
     let mut spec = JobSpec::from_toml(text).unwrap();
     if lacks("privacy", "statistics_noise_multiplier") && spec.model.family().forest().is_none() {
@@ -95,7 +95,7 @@ fn jobs_in(folder: &Path, found: &mut BTreeMap<String, JobSpec>) {
             // A job that names a pretrained model has a family only after that model is resolved.
             if table.get("model").and_then(|model| model.get("family")).is_some() {
                 let name = path.file_stem().unwrap().to_string_lossy().into_owned();
-                let duplicate = found.insert(name, with_released_noise(&text, &table));
+                let duplicate = found.insert(name, parse_with_legacy_noise_defaults(&text, &table));
                 assert!(duplicate.is_none(), "{}: duplicate sample name", path.display());
             }
         }
@@ -287,8 +287,8 @@ fn query_hashes_and_plans_are_unchanged() {
     insta::assert_snapshot!("questions", out);
 }
 
-/// Covers the sensitivity of queries with mutually exclusive filters, and of a count of persons whose number of groups
-/// (here 1) is below the limit on rows per person (here 16).
+/// Covers the sensitivity of queries with mutually exclusive filters, and of a query that counts persons and has fewer
+/// groups (here 1) than the maximum number of rows per person (here 16).
 #[test]
 fn query_noise_is_unchanged() {
     let port_filter = |port: &str| json!({ "in": { "column": "port", "values": [port] } });

@@ -195,8 +195,9 @@ pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), 
     // An upper bound on the number of `f32` parameters in the file.
     let capacity = bytes.len() / 4;
     let refuse = |expected| Err(ExportError::Length { expected, found: capacity });
-    // Metadata may claim any size. Build a layout only if the file is large enough to hold it or, for a file without
-    // the personalised tensors, if the model is within the job limits.
+    // Metadata may claim any size. Build a layout only if the file is large enough for the claimed parameters. A file
+    // that omits the personalised tensors is smaller than its model, so check that model against the job limits
+    // instead.
     let is_shared_only = !description.personal.is_empty() && description.agency.is_none();
     let claimed_parameters = description.model.parameters(inputs, outputs);
     let is_plausible = match claimed_parameters {

@@ -100,7 +100,7 @@ impl Interpolation {
     /// Reconstructs the secret from `shares`, which are in the order of the slots given to `at_zero`.
     ///
     /// # Errors
-    /// [`ShamirError::ShareCount`] if their number is not that of the slots.
+    /// [`ShamirError::ShareCount`] if the number of shares differs from the number of slots.
     pub fn reconstruct(&self, shares: &[&[u8; 32]]) -> Result<Zeroizing<[u8; 32]>, ShamirError> {
         if shares.len() != self.weights.len() {
             return Err(ShamirError::ShareCount {
@@ -329,8 +329,8 @@ mod tests {
             let shares = deal(&[9; 32], 2, &[1, 2], &mut rng).unwrap();
             constant_shares += shares[0].iter().filter(|byte| **byte == 9).count();
         }
-        // A share's byte equals the secret's byte exactly if its coefficient is zero. Each of the 6400 coefficients is
-        // zero with probability 1/256, so 25 are expected.
+        // A share's byte equals the secret's byte if and only if its coefficient is zero. Each of the 6400 coefficients
+        // is zero with probability 1/256, so 25 are expected.
         assert!((5..60).contains(&constant_shares), "{constant_shares}");
     }
 

@@ -8,8 +8,8 @@
 //! of one or two CPU cycles in an operation that takes thousands. Only review of `shamir.rs`, `keys.rs` and `mask/`
 //! establishes that no branch or address depends on a secret.
 //!
-//! To tolerate a busy machine, a case fails only if |t| exceeds the threshold in every repeat. The controls exceed it
-//! by far.
+//! To tolerate a busy machine, a case fails only if |t| exceeds the threshold in every repeat. The controls far exceed
+//! the threshold.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 

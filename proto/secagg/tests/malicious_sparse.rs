@@ -1,6 +1,6 @@
-//! A malicious aggregator in the sparse graph. Every node set that it sends must contain enough holders of the
-//! receiver's shares. The ring has sixteen nodes of degree twelve, with a Shamir threshold of eight, a quorum of nine
-//! and at least nine survivors.
+//! Tests the sparse graph with a malicious aggregator or node. Every node set that the aggregator sends must contain
+//! enough holders of the receiver's shares. The ring has sixteen nodes of degree twelve, with a Shamir threshold of
+//! eight, a quorum of nine and at least nine survivors.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 

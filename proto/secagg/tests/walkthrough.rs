@@ -211,8 +211,7 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     }
 }
 
-/// A message is a frame of bytes and nothing else: the transport needs to know
-/// neither its type nor its content.
+/// Each message is encoded as a self-contained frame, which the transport can treat as opaque bytes.
 #[test]
 fn message_round_trips_through_its_frame() {
     let chunk = SumChunk {

@@ -1,7 +1,7 @@
 //! Attempts whose noise is calibrated for the whole cohort: no sum over fewer nodes can be unmasked, whatever the
 //! aggregator does.
 
-#![allow(clippy::unwrap_used, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::collections::BTreeMap;
 

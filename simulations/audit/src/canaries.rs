@@ -19,8 +19,8 @@ use super::statistics::normal_cdf;
 const GUESS_FRACTIONS: [f64; 8] = [0.02, 0.05, 0.1, 0.2, 0.3, 0.5, 0.75, 1.0];
 
 impl Runner<'_> {
-    /// Checks that neither lower bound exceeds the accountant's epsilon: that of Steinke et al. (2023, theorem 5.2),
-    /// and the one that assumes a Gaussian mechanism.
+    /// Computes two lower bounds on epsilon, one following Steinke et al. (2023, theorem 5.2) and one that assumes a
+    /// Gaussian mechanism, and checks that neither exceeds the accountant's epsilon.
     pub(super) fn one_run(&mut self, checks: &mut Vec<Check>) -> Result<(), SimulationError> {
         let canaries = self.effort.canaries;
         (self.progress)("one run", 0, 1);

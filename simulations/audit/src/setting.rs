@@ -17,15 +17,15 @@ use tributary_training::{Batch, Rows, Trainer};
 use super::mechanism::{Mechanism, MechanismCall, Seed};
 use super::records::{Record, build_dataset, norm};
 
-/// The number of standard deviations between a column's mean and an extreme value (one at a bound of the column). This
-/// is the maximum that a node allows.
+/// The number of standard deviations between a column's mean and an extreme value (one at a bound of the column). A
+/// node clamps standardised inputs at this value.
 const EXTREME_Z_SCORE: f32 = 6.0;
 
 /// Number of extreme records from which the canary is chosen.
 const CANDIDATES: usize = 64;
 
 /// Maximum clip norm of the probe model, a synthetic logistic regression. Its canaries' gradients have a norm of about
-/// 3 and must be clipped. The ratio of noise to sensitivity does not depend on the clip norm.
+/// 3 and must exceed the clip norm. The ratio of noise to sensitivity does not depend on the clip norm.
 const MAX_PROBE_CLIP_NORM: f64 = 1.0;
 
 /// Resolution (the root mean square of a clipped vector's coordinates, in integer units) at which compact encoding's
@@ -45,7 +45,7 @@ pub struct Subject {
 pub struct Setting {
     /// The plan of a training round's release.
     pub operation: OperationPlan,
-    /// The model that gradients are taken at.
+    /// The model state at which gradients are computed.
     pub state: ModelState,
     /// Number of honest nodes, each of which adds one noise share.
     pub honest_nodes: usize,

@@ -206,8 +206,8 @@ pub fn trainer_is_built() -> bool {
     false
 }
 
-/// Lets trainers use all cores during `work`, which should be the only computation running. The lowest bits of the
-/// trainers' results depend on the core count.
+/// Lets trainer processes use all cores during `work`, which should be the only computation running. The lowest bits of
+/// these processes' results depend on the core count.
 pub fn with_all_cores<T>(work: impl FnOnce() -> T) -> T {
     remote::with_threads(cores(), work)
 }

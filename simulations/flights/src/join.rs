@@ -43,7 +43,7 @@ pub struct Congestion<'a> {
 }
 
 impl<'a> Congestion<'a> {
-    /// Counts the schedule of all carriers.
+    /// Counts the scheduled departures of all carriers.
     pub fn count(flights: &'a [Flight]) -> Self {
         let (mut hours, mut days) = (HashMap::new(), HashMap::new());
         for flight in flights {

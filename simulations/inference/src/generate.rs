@@ -210,7 +210,7 @@ fn generate_tokens(
 ) -> Result<Vec<u32>, SimulationError> {
     let (mut sequence, mut rng) = (prompt.to_vec(), ChaCha20Rng::seed_from_u64(options.seed));
     while sequence.len() < prompt.len() + options.tokens {
-        // Drop the oldest tokens that exceed the context.
+        // Drop the oldest tokens if the sequence exceeds the context length.
         let window_start = sequence.len().saturating_sub(text.context as usize);
         // An encoder-decoder model passes the prompt's tokens to its encoder, so the window must keep at least one of
         // them.

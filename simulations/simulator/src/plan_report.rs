@@ -72,8 +72,8 @@ fn is_zero(parameters: &usize) -> bool {
     *parameters == 0
 }
 
-/// Serialises the noise by operation name. Operations without noise are null, except evaluations, queries and fairness
-/// comparisons, which are omitted if they have no noise.
+/// Serialises the noise by operation name. An operation without noise is omitted if it is an evaluation, query or
+/// fairness comparison, and is null otherwise.
 fn serialize_by_operation<S: Serializer>(
     noise: &[(Operation, Option<NoiseReport>)],
     serializer: S,
@@ -266,7 +266,7 @@ impl PlanReport {
         };
         let table = Table::new_text(
             "Epsilon by adversary",
-            ["epsilon", "unknown noise shares", "adversary"],
+            ["epsilon", "noise shares hidden from adversary", "adversary"],
         );
         section
             .paragraph(format!("epsilon of the whole job at delta {:e}", self.delta))

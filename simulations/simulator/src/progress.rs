@@ -69,8 +69,8 @@ impl ProgressFormat {
         self.begin(None, "{spinner} {msg}  {elapsed}")
     }
 
-    /// Starts an indicator for secure rounds. The bar ticks from the start, because many agencies take a while to
-    /// accept the job and agree on keys.
+    /// Starts an indicator for secure rounds. The bar ticks from the start, because accepting the job and agreeing on
+    /// keys take a while when there are many agencies.
     pub fn rounds(self, count: u32) -> Progress {
         let template = "{bar:32.blue} round {pos} of {len}  {msg}  {elapsed} ({eta} left)";
         let progress = self.begin(Some(count), template);

@@ -50,8 +50,8 @@ fn tokenizer_is_trained_on_text_generated_by_a_released_model() {
     job.data.text.as_mut().unwrap().tokenizer = learned.spec;
     job.validate().unwrap();
 
-    // A model that uses this tokenizer can generate the text from which a further tokenizer is learned, if its
-    // tokenizer file is beside the model file.
+    // Train a second tokenizer on text from a model that uses the first. The first tokenizer's file must be beside the
+    // model file.
     let folder = folder.path().join("next");
     std::fs::create_dir(&folder).unwrap();
     let (inputs, outputs) = (job.data.input_width(), job.data.output_width());

@@ -256,7 +256,7 @@ fn forged_model_metadata_or_card_page_is_refused() {
 }
 
 #[test]
-fn one_seed_gives_one_model_and_another_seed_another() {
+fn model_is_reproducible_and_depends_on_the_seed() {
     let model = |seed: Option<u64>| {
         let dir = tempfile::tempdir().unwrap();
         run(dir.path(), |scenario| {
@@ -282,7 +282,7 @@ fn card_of_an_unmasked_run_without_noise_omits_min_survivors() {
         scenario.conditions.participation.cohort = Some(3);
     });
     let card = std::fs::read_to_string(dir.path().join("model-card.md")).unwrap();
-    assert!(card.contains(" declared records together.\n") && !card.contains("no sum"), "{card}");
+    assert!(card.contains(" declared records together.\n") && !card.contains("sum included at least"), "{card}");
     verify(dir.path(), None).unwrap();
     // The privacy statement also claims no noise or masking that was not used.
     let statement = |folder: &Path| {
@@ -472,7 +472,7 @@ fn every_privacy_mode_runs_and_verifies() {
     assert_eq!(run_in_mode(PrivacyMode::Silo).0.about.unit, tributary_dp::Unit::Silo);
 }
 
-/// Adaptive clipping reduces a far too large clip norm, using the noisy counts that the rounds release.
+/// Adaptive clipping reduces a clip norm that is far too large, using the noisy counts that the rounds release.
 #[test]
 fn adaptive_clipping_finds_its_norm_and_verifies() {
     let dir = tempfile::tempdir().unwrap();
@@ -545,7 +545,7 @@ fn evaluation_round_agrees_with_the_test_table() {
     }
 }
 
-/// Compact encoding affects only transmission: the same privacy, a similar model and fewer bytes, also when adaptive
+/// Compact encoding meets the same privacy target and trains a similar model with fewer bytes, even when adaptive
 /// clipping appends its count to the vector.
 #[test]
 fn compact_encoding_trains_as_well_on_fewer_bytes() {

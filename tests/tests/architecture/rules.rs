@@ -16,7 +16,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-analyses",
         &[],
-        "all parties derive identical rounds, independently of files, noise, keys and jobs",
+        "every party derives an analysis's rounds, which needs no file, noise, key or job code",
     ),
     (
         "tributary-statistics",
@@ -353,7 +353,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
     (
         "axum",
         &["tributary-daemon", "tributary-portal", "tributary-node"],
-        "only the crates that define pages serve HTML, through one listener with its limits",
+        "only the crates that define pages serve HTML, through shared code that enforces limits",
     ),
 ];
 

@@ -13,7 +13,7 @@ use crate::architecture::files;
 const PAGES_WITH_SOURCE_PATHS: [&str; 3] =
     ["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/developers/"];
 
-/// Every page of the project by its path from the root, with its text.
+/// Returns the text of every Markdown page, keyed by its path from the repository root.
 pub fn pages() -> BTreeMap<String, String> {
     let root = tributary_tests::root();
     let pages = files(&root, "md").into_iter().map(|path| {

@@ -95,7 +95,8 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
     .unwrap();
     federation.aggregator.serve();
 
-    // While no node is running, the webhook fails, the aggregator is killed, and its notification file is rotated.
+    // Before any node starts, wait for a webhook delivery to fail, then kill the aggregator and rotate its notification
+    // file.
     let job = federation.aggregator.submit(&federation.job(2));
     federation
         .aggregator

@@ -20,7 +20,7 @@ pub struct Servers {
 }
 
 impl Servers {
-    /// Starts the servers with the guide's rsyslog `rule`. Returns `None` if a program is missing.
+    /// Starts the servers with the rsyslog `rule` from `docs/notices.md`. Returns `None` if a program is missing.
     pub fn start(rule: &str) -> Option<Self> {
         let modules = fs::read_dir("/usr/lib").unwrap().map(|folder| folder.unwrap().path());
         let mut modules = modules.map(|folder| folder.join("rsyslog/lmnsd_gtls.so"));
@@ -58,8 +58,8 @@ impl Servers {
             module(load="imuxsock" SysSock.Use="off")
             module(load="imptcp")
             module(load="imtcp" StreamDriver.Name="gtls" StreamDriver.Mode="1" StreamDriver.AuthMode="anon")
-            template(name="told" type="string" string="%inputname% %app-name% %msgid%: %msg%\n")
-            ruleset(name="texts") {{ action(type="omfile" file="{folder_path}/texts" template="told") }}
+            template(name="plain_text" type="string" string="%inputname% %app-name% %msgid%: %msg%\n")
+            ruleset(name="texts") {{ action(type="omfile" file="{folder_path}/texts" template="plain_text") }}
             ruleset(name="central") {{ action(type="omfile" file="{folder_path}/central.jsonl" template="line") }}
             input(type="imuxsock" socket="{folder_path}/socket" UseSpecialParser="off" ruleset="central")
             input(type="imptcp" address="127.0.0.1" port="{tcp}" name="tcp" ruleset="texts")

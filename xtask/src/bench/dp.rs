@@ -46,7 +46,7 @@ pub struct DpArgs {
     quick: bool,
 }
 
-/// Measures and writes `dp.json`.
+/// Runs the benchmarks and writes the results to `dp.json`.
 pub fn run(repo: &Repo, args: &DpArgs) -> Result<()> {
     cell::run(repo, "dp", &cells(args), |lines| summarise(lines, args.quick))
 }

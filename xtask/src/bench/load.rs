@@ -29,7 +29,7 @@ pub struct LoadArgs {
     parameters: u32,
 }
 
-/// Measures and writes `load.json`.
+/// Runs the benchmarks and writes the results to `load.json`.
 pub fn run(repo: &Repo, args: &LoadArgs) -> Result<()> {
     let idle = Cell::new(
         "load-idle",

@@ -2,8 +2,8 @@
 //! differentially private release is repeated and no privacy budget is charged wrongly.
 //!
 //! Two jobs overlap at the same agencies. At seeded random times, one or all processes get SIGKILL and are restarted,
-//! and a cluster's object store fails. Afterwards the evidence and every budget ledger are audited through the command
-//! lines, without using the programs' code.
+//! and a cluster's object store fails. Afterwards the evidence and every budget ledger are audited through the
+//! programs' command-line interfaces, without calling their library code.
 
 mod draw;
 mod federation;
@@ -56,7 +56,7 @@ pub struct ChaosArgs {
     /// Build profile of the programs.
     #[arg(long, value_enum, default_value_t = Profile::Dev)]
     pub profile: Profile,
-    /// Use the programs of this folder instead of building them.
+    /// Use the programs in this folder instead of building them.
     #[arg(long, value_name = "DIR", hide = true)]
     pub binaries: Option<PathBuf>,
 }

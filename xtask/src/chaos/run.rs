@@ -29,8 +29,7 @@ const MAX_KILL_INTERVAL_MS: u64 = 700;
 const MAX_RESTART_DELAY_MS: u64 = 500;
 /// Number of concurrent jobs, equal to a node's default limit.
 const CONCURRENT_JOBS: usize = 2;
-/// One object store outage is injected for every this many kills. An outage lasts one second plus up to
-/// `MAX_EXTRA_OUTAGE_MS`.
+/// Number of kills per injected object store outage. An outage lasts one second plus up to `MAX_EXTRA_OUTAGE_MS`.
 const KILLS_PER_OUTAGE: u32 = 12;
 const MAX_EXTRA_OUTAGE_MS: u64 = 6000;
 /// Maximum number of injected faults between two certified rounds of a job. Each fault can use up one of the round's 16

@@ -1,7 +1,7 @@
 //! Runs tests in parallel batches and reports the slowest.
 //!
-//! Each batch uses one thread, so the time between two output lines is the duration of one test, and a waiting batch
-//! leaves the processor to another.
+//! Each batch uses one thread, so the time between two output lines is the duration of one test. While one batch waits,
+//! another can use its core.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader};

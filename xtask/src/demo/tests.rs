@@ -10,7 +10,8 @@ use tributary_launcher::processes_mentioning;
 
 use super::*;
 
-/// The interpreter's real path, because a launcher shim would take longer than the tests.
+/// The interpreter's real path, because starting Python through a shim such as pyenv's would dominate the tests'
+/// running time.
 static PYTHON: LazyLock<String> = LazyLock::new(|| {
     let script = "import sys; print(sys.executable)";
     let output = Command::new("python3").args(["-c", script]).output().unwrap();

@@ -54,7 +54,7 @@ impl Venv<'_> {
         };
         install().context(format!(
             "cannot install {name}; it needs Python 3.11 or newer with `venv` (Debian: python3-venv) and a package index \
-             that pip reaches"
+             that pip can reach"
         ))?;
         files::write(&stamp, wanted)?;
         Ok(python)

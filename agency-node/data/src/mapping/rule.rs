@@ -42,8 +42,8 @@ enum Origin {
 #[derive(Debug, Clone)]
 struct CodeTable {
     values: BTreeMap<String, String>,
-    /// An index that also matches variant spellings of the codes. It is empty if unlisted codes are kept or have a
-    /// default.
+    /// An index that also matches variant spellings of the codes. It is empty unless `unlisted` is `Missing`, so under
+    /// the other policies codes must match exactly.
     listed: ValueIndex,
     /// The target value of each code in `listed`.
     targets: Vec<String>,

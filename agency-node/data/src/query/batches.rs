@@ -1,8 +1,9 @@
 //! Query execution over dictionary-encoded batches. The sums and the randomness consumed are identical to those of
 //! row-by-row execution.
 //!
-//! Each distinct cell is interpreted once per dictionary code. That work depends on the table's cells, never on the
-//! outcome of a condition, and no part of a file is skipped because its rows cannot match.
+//! Each distinct cell is interpreted once per dictionary code. To keep the running time from revealing which rows
+//! match, that work never depends on the outcome of a condition, and even parts of a file whose rows cannot match are
+//! read.
 
 use rand_core::CryptoRng;
 

@@ -196,7 +196,7 @@ impl Records {
         Ok(Report { first_problem, ..report })
     }
 
-    /// Validates the table's structure and that it has the columns that the mapping reads. Returns the number of rows.
+    /// Checks that the table is well formed and has every column that the mapping reads. Returns the number of rows.
     ///
     /// # Errors
     /// [`DataError`] with the line of the problem.
@@ -254,8 +254,8 @@ impl Records {
         Ok(table.with_person_column(spec.person_column.as_deref()))
     }
 
-    /// Surveys a file for its structure, column formats and row count, or a folder for its unusable files. External
-    /// sources give empty findings.
+    /// Detects a file's structure, column formats and row count. For a folder of texts or images, finds the unusable
+    /// files. External sources give empty findings.
     ///
     /// # Errors
     /// If the file or folder cannot be read, or no file of a folder can be used.

@@ -26,9 +26,8 @@ pub trait Table {
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError>;
 
     /// Reads the next rows as a column batch, which is an optional fast path. Returns `false` when there are no more
-    /// batches. Any remaining rows then come from [`Table::next`], which a caller that reads batches must not call
-    /// until this method has returned `false`. Of the table's [`Notes`], only the counts of filtered and blank rows
-    /// include the rows that were read in batches.
+    /// batches. Only then may the caller switch to [`Table::next`], which returns any remaining rows. Of the table's
+    /// [`Notes`], only the counts of filtered and blank rows include the rows that were read in batches.
     ///
     /// # Errors
     /// As [`Table::next`].

@@ -1,4 +1,4 @@
-//! Tests of the tables that strict reading accepts and rejects, and that no error includes a cell's value.
+//! Tests which tables strict reading accepts and rejects, and checks that no error includes a cell's value.
 
 use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
 

@@ -219,7 +219,7 @@ fn register(path: &Path, owner_mapping: &str) -> Option<Mapping> {
     records(&mapping).check().ok().map(|_| Mapping::parse(&mapping).unwrap())
 }
 
-/// As [`register`], with the settings that a refusal proposes.
+/// Like [`register`], but if registration fails and its error proposes settings, retries with those settings.
 fn register_as_proposed(path: &Path) -> Option<Mapping> {
     match Records::new(path.to_owned(), Source::File, None).unwrap().register() {
         Err(RegistrationError::NeedsSettings { lines, .. }) => register(path, &(lines + "\n")),

@@ -11,8 +11,8 @@ use super::account::BudgetAccount;
 use super::reservation::Reservation;
 use super::{BudgetEntry, BudgetError, BudgetLedger};
 
-/// Reservations that are temporarily removed while the node checks another job that it has been offered, each with its
-/// account and job.
+/// Reservations that are temporarily removed while the node checks another job that it has been offered. Each entry is
+/// an account name, a job hash and that job's reservation.
 #[must_use = "the reservations are lost unless they are put back"]
 pub(crate) struct SuspendedReservations(Vec<(String, String, Reservation)>);
 

@@ -205,7 +205,8 @@ impl BudgetLedger {
     /// (`DeltaCost::distance`), whose weight grows with epsilon.
     ///
     /// # Errors
-    /// If the dataset has no budget of its own, or `epsilon` is not below the current limit or leaves nothing to spend.
+    /// If the dataset has neither its own nor a shared account, or `epsilon` is not below the current limit or leaves
+    /// nothing to spend.
     pub fn tighten(
         &mut self,
         dataset: &str,

@@ -74,9 +74,9 @@ impl BudgetAccount {
         *sum = sum.plus(spent);
     }
 
-    /// Returns an upper bound on what each study has committed since an earlier state of this account. If
-    /// `reservations_counted` is set, both the charges of the closed jobs in `earlier` and the open reservations in
-    /// `earlier` are subtracted; otherwise only those charges are subtracted.
+    /// Returns an upper bound on what each study has committed since an earlier state of this account. The charges of
+    /// the jobs that are closed in `earlier` are always subtracted. The open reservations in `earlier` are subtracted
+    /// only if `reservations_counted` is set.
     pub(super) fn studies_since(
         &self,
         earlier: Option<&Self>,

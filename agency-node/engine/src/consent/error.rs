@@ -140,7 +140,7 @@ pub struct UnreadableCard {
     pub problem: CardError,
 }
 
-/// A text that cannot be the name of a data steward.
+/// A string that is not a valid data steward name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid steward name: use 1 to {MAX_NAME} letters, digits and . _ @ -")]
 pub struct InvalidName(pub String);

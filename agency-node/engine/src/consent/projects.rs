@@ -38,7 +38,7 @@ pub fn charters<'a>(
 /// Checks a job against the project that it names.
 ///
 /// # Errors
-/// Returns the verdict if the job may not run now, regardless of its own approvals.
+/// Returns a verdict if the project prevents the job from running now, even if the job itself is approved.
 pub(super) fn check_job(
     policy: &policy::Approval,
     consent: &Consent,

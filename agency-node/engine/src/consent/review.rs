@@ -48,7 +48,7 @@ impl fmt::Display for ReviewReason {
                 does not cover them",
             Self::AgencyNames => "the model's documents would name this agency",
             Self::FreeText => {
-                "the model's documents have unreviewed text that speaks for this agency or mentions agencies"
+                "the model's documents have unreviewed text that makes claims on this agency's behalf or mentions agencies"
             }
         })
     }

@@ -10,7 +10,8 @@ use tributary_dp::Unit;
 use tributary_job::spec::{MAX_RECORDS_PER_PERSON, TextSpec};
 use tributary_job::{JobSpec, OperationPlan};
 
-/// The padding bound, in standard deviations above the mean sample size. One round in three million exceeds it.
+/// The padding bound, in standard deviations above the mean sample size. Under the normal approximation, one sample in
+/// three million exceeds it; small samples exceed it more often.
 const PADDING_STANDARD_DEVIATIONS: f64 = 5.0;
 
 /// The numbers of rows for which a round has computed gradients.

@@ -2,9 +2,8 @@
 //! caller supplies.
 //!
 //! This is the production code up to masking. It must not have access to an identity, key, context, budget or
-//! connection, so its output cannot enter a round, because a round's vectors must be masked under that round's keys.
-//! The seed is known, so the output gives no privacy and is only for synthetic records. The daemon never calls this
-//! module.
+//! connection. Its output therefore cannot enter a round: a round's vectors must be masked under that round's keys. The
+//! seed is known, so the output gives no privacy and is only for synthetic records. The daemon never calls this module.
 
 use tributary_data::Dataset;
 use tributary_dp::{DiscreteGaussian, PreparedNoise, SecretRng};

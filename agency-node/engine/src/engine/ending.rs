@@ -1,4 +1,4 @@
-//! Checks the aggregator's claim that a job is completed against the certified sums.
+//! Uses the certified sums to check the aggregator's claim that a job is completed.
 //!
 //! The aggregator may end a job at any time, which is harmless. The aggregator must not falsely report that a job
 //! completed all rounds, or that the job's evaluations met the rule for early stopping.

@@ -36,7 +36,7 @@ impl Engine {
     /// Ends a stored job whose dataset is withdrawn. The job is not loaded, because the dataset's file may be gone.
     pub fn end_withdrawn(&mut self, now: &Now, stored: &StoredJob) -> Vec<Output> {
         if !stored.is_query() {
-            // Listing the job as unresumable preserves its personalised tensors when it ends, as for every finished
+            // List the job as unresumable, so that ending it keeps its personalised tensors like those of any finished
             // job.
             self.unresumable_jobs.push(UnresumableJob::new(stored));
         }

@@ -20,8 +20,8 @@ use crate::state::storage::{Change, PasskeyRow};
 pub enum Steward {
     /// Create a key for a data steward and register the public key.
     ///
-    /// The key file belongs to the steward: keep it where nobody else can read it, not in the
-    /// node's directory. What stewards may approve is in the policy, under approval.stewards.
+    /// The key file belongs to the steward: keep it where nobody else can read it, not in the node's directory. The
+    /// policy's approval.stewards lists the datasets for which each steward may approve requests.
     Add {
         #[command(flatten)]
         dir: DataDirArg,

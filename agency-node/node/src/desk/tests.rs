@@ -35,7 +35,7 @@ pub(super) struct DeskClient {
 }
 
 impl DeskClient {
-    /// Starts the desk of a directory, without a session.
+    /// Starts the desk for a node's data directory, without opening a session.
     async fn open(dir: &DataDir, key: Option<PathBuf>) -> Self {
         let (desk, link) = DeskServer::bind_local(dir.clone(), key, 0).await.unwrap();
         let (host, socket) = (desk.desk.host.clone(), desk.listener.local_addr().unwrap());
@@ -220,7 +220,7 @@ async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
         (job_path, "one round of statistics, then 3 rounds of training"),
         (job_path, "its key is not pinned here"),
         (study_path, "general research use"),
-        (study_path, "Choose every version for tables that grow"),
+        (study_path, "If the table grows, approve every version"),
         ("/cards", "version 1, dated"),
         ("/cards/d", "a number"),
         ("/budget", "with reservations"),
@@ -370,7 +370,7 @@ async fn request_page_shows_given_and_missing_approvals() {
         assert_eq!(
             awaiting_steward.is_empty(),
             steward.name == "joe",
-            "a second steward is notified until both have approved"
+            "the request must await a steward until both have approved"
         );
     }
 }

@@ -19,7 +19,7 @@ use crate::engine::{Engine, Output};
 use crate::session::timestamp;
 use crate::state::audit::Event;
 
-/// File inside the data directory.
+/// The status file's name in the data directory.
 pub const FILE: &str = "daemon.json";
 
 /// The idle reason of a node that has no job.
@@ -37,7 +37,7 @@ pub struct DaemonStatus {
     pub since: String,
     /// Why there is no session, if that is known.
     pub problem: Option<String>,
-    /// Why no round runs although there is a session.
+    /// Why the node is idle although it is connected.
     pub waits: Option<String>,
     /// The problem with the policy file and its remedy, if any.
     pub policy: Option<String>,

@@ -305,8 +305,8 @@ mod tests {
         let damaged = || anyhow::Error::from(StorageError::Corrupt("book".into()));
         let ended = node.recover(&settings, damaged(), &mut outage, (&metrics, &mut stop)).await;
         assert!(ended.err().unwrap().to_string().contains("restore the database from a backup"));
-        // The database was closed cleanly and can be reopened. Testing a full disk needs a separate file system, which
-        // the end-to-end tests have.
+        // The database was closed cleanly and can be reopened. A full disk is covered by the end-to-end tests, because
+        // it needs a separate file system.
         let node = Node::open(&settings).await.unwrap();
         node.storage.close().await;
     }

@@ -21,7 +21,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 /// SQLite's result code for a full disk: <https://www.sqlite.org/rescode.html#full>.
 const SQLITE_FULL: u32 = 13;
 
-/// Adds the disk's problem, if it has one, as context to an error.
+/// If `folder` is not writable, adds the reason to `error` as context.
 pub fn explain(folder: &Path, error: anyhow::Error) -> anyhow::Error {
     match problem(folder) {
         Some(problem) => error.context(problem),

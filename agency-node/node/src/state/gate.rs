@@ -15,8 +15,8 @@ use crate::state::audit::Event;
 use crate::state::halt::{HeadHasher, ReportedHead};
 use crate::state::storage::{DurableStore, StorageError, Write};
 
-/// Maximum number of deferred writes. One round defers the ledger entry that marks its upload as sent, a checkpoint,
-/// its state and an audit event. The limit keeps an aggregator from exhausting the node's memory.
+/// Maximum number of deferred writes. One round defers four: a checkpoint, the model state, an audit event, and the
+/// ledger entry that marks the upload as sent. The limit keeps an aggregator from exhausting the node's memory.
 const MAX_DEFERRED_WRITES: usize = 4;
 
 /// Tracks which writes are durable. After a storage error, both the gate and the engine must be rebuilt from durable

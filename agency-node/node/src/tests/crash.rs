@@ -63,8 +63,8 @@ impl Machine {
     }
 }
 
-/// Asserts that everything sent is charged, everything marked as sent was sent, and the ledger passes the startup
-/// check.
+/// Asserts that every sent vector has a charge, every attempt that the ledger marks as sent was fully uploaded, and the
+/// ledger passes the startup check.
 fn assert_ledger_invariants(disk: &Disk) {
     assert_eq!(disk.uncharged_frames, Vec::<String>::new());
     let ledger = disk.ledger_entries();

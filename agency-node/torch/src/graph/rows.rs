@@ -67,8 +67,8 @@ impl RowReader {
         self.value_kinds.len()
     }
 
-    /// Returns one column per input, then dropout seeds if `salt` is given, then any target values. The result flags
-    /// the rows that `bad` already flags, and every row with an invalid value.
+    /// Returns one column per input, then dropout seeds if `salt` is given, then any target values. A row is marked as
+    /// bad if it has an invalid value or is already marked in `bad`.
     pub(super) fn read(&self, rows: Rows<'_>, mut bad: Vec<bool>, salt: Option<&Salt>) -> Inputs {
         let mut columns: Vec<Vec<f32>> =
             self.widths.iter().map(|width| Vec::with_capacity(rows.len() * width)).collect();

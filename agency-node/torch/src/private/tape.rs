@@ -1,4 +1,4 @@
-//! The tape, which records operations that have parameters, with their inputs.
+//! The tape records each operation that has trainable parameters, together with its input and output.
 //!
 //! Layers and networks are written against the methods here and in [`super::nn`]; operations without parameters are
 //! plain tensor operations. This module is independent of gradient norms and privacy units.

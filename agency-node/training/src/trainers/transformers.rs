@@ -153,7 +153,7 @@ pub fn open(
             status.gpus
         ));
     }
-    // Loading takes long, so all processes do it at the same time.
+    // Loading is slow, so all processes load the model concurrently.
     let (first, others) = std::thread::scope(|scope| {
         let threads: Vec<_> = (1..count).map(|gpu| scope.spawn(move || load(start(gpu)))).collect();
         let first = load(first);

@@ -23,10 +23,10 @@ pub enum StoreCommand {
     /// copy. The service must be stopped.
     ///
     /// The destination must be empty. It is a new PostgreSQL database, or aggregator.db in the data directory if the
-    /// --to file names no database. If the source is aggregator.db too, it is renamed and a new aggregator.db takes its
-    /// place. Models and sums go into the object store of the --to file, or into the database if that file configures
-    /// none. The source database is then marked as moved, and the aggregator refuses to open it. An interrupted copy
-    /// leaves no state at the destination.
+    /// --to file names no database. If source and destination are both aggregator.db, the old file is renamed and a new
+    /// one takes its place. Models and sums go into the object store of the --to file, or into the database if that
+    /// file configures none. The source database is then marked as moved, and the aggregator refuses to open it. An
+    /// interrupted copy leaves no state at the destination.
     Copy {
         #[command(flatten)]
         dir: DataDirArg,
@@ -154,7 +154,7 @@ async fn check(dir: &DataDir) -> anyhow::Result<()> {
         count => format!("{count} objects are lost. Restore them under the names above"),
     };
     message += &format!(
-        " into {}, from an earlier version or a copy of the object store. Otherwise:",
+        " into {}, from the bucket's version history or a backup of the object store. Otherwise:",
         location.as_deref().unwrap_or("an object store")
     );
     for objects in lost.chunk_by(|one, next| one.job == next.job) {

@@ -1,5 +1,6 @@
 //! Tests that job files which omit newer settings get defaults compatible with older nodes, aggregators and earlier
-//! jobs. The version numbers 11 to 13 are manifest versions.
+//! jobs. Versions here are manifest versions. From version 12, nodes account separately for held-out and training
+//! records, so evaluation and training can each use the job's whole epsilon.
 
 use std::collections::BTreeMap;
 

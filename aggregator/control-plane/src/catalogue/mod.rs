@@ -23,7 +23,7 @@ use self::limits::VisibleLimits;
 use crate::error::OperationError;
 use crate::view::View;
 
-/// Limits concurrent searches. Each reads every card, and must leave processor time for running rounds.
+/// Limits concurrent searches, each of which reads every card, so that rounds in progress get enough processor time.
 static SEARCH_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// A dataset that an agency has on offer.

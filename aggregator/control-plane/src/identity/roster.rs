@@ -8,7 +8,7 @@ use tributary_wire::roster::Roster;
 
 use crate::unix_now;
 
-/// The enrolled agencies with their keys, and those whose invitation is still valid.
+/// Returns the enrolled agencies with their keys, and the agencies that hold a valid invitation but have not enrolled.
 ///
 /// # Errors
 /// From the store.

@@ -35,9 +35,9 @@ pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
 }
 
 /// Adds more noise to evaluations if the job may get a manifest version before 12. Under those versions the privacy
-/// costs of evaluations and of training add up, and the extra noise leaves most of the privacy budget to training. A
-/// job that needs no newer version does not wait for an upgrade, so here an agency that has not connected yet is
-/// assumed to run older software.
+/// costs of evaluations and of training add up, and the extra noise leaves most of the privacy budget to training. Here
+/// an agency that has not connected yet is assumed to run older software, because a job that can run under an older
+/// version does so instead of waiting for an upgrade.
 pub fn limit_evaluations(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
     let supports_version_12 =
         |name: &&str| versions.get(*name).is_some_and(|v| *v >= Version::TWELVE.number());

@@ -208,8 +208,8 @@ pub async fn arrange_job(
     Ok(actor.log_event(store, AuditEvent::JobArranged { job: job.id.clone(), how }).await?)
 }
 
-/// Returns the description of an action for messages and the audit log. The values are stored, so their wording is
-/// frozen.
+/// Returns the description of an action for messages. Except for "resumed", these values are also written to the audit
+/// log, so their wording must not change.
 pub fn describe_arrangement(arrangement: JobAction) -> &'static str {
     match arrangement {
         JobAction::Hold => "held back",

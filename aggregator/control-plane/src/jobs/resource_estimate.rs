@@ -98,8 +98,8 @@ mod tests {
             default_optimiser.0, adam.0
         );
         assert!(guide.contains(&text), "{text}");
-        // The disk figure in `docs/central/jobs.md` includes 8 bytes for two copies of the sum on its way into the
-        // database. It lists the 4 bytes per upload separately.
+        // The disk figure in `docs/central/jobs.md` includes 8 bytes per parameter for two copies of the sum on its way
+        // into the database. The guide lists each upload's 4 bytes per parameter separately.
         let text = format!(
             "| disk | {} bytes ({} in total with Adam",
             default_optimiser.1 + 8,

@@ -158,8 +158,8 @@ pub async fn next_step<B: QueryBackend>(
         Reuse::Allowed => backend.jobs().await?,
         Reuse::Never => Vec::new(),
     };
-    // A stored answer costs nothing, so it is looked for before any agency is left out because of its published policy
-    // limits.
+    // A stored answer costs no privacy budget, so look for one before excluding any agency because of its published
+    // policy limits.
     let mut earlier = find_earlier_query(prepared, &jobs);
     while earlier.is_none() && prepared.leave_out_refusing() {
         earlier = find_earlier_query(prepared, &jobs);

@@ -303,7 +303,7 @@ impl Coordinator {
         }
     }
 
-    /// Returns the agencies that have not answered the offer, before the job's first round.
+    /// Returns the connected agencies that have not answered the offer. Empty outside `Stage::Offering`.
     pub(super) fn unanswered(&self) -> Vec<String> {
         if !matches!(self.stage, Stage::Offering { .. }) {
             return Vec::new();

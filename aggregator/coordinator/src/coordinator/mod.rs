@@ -82,7 +82,7 @@ enum Stage {
         /// Nodes that left during the key agreement. They stay out of this epoch even if they reconnect.
         left: NodeSet,
     },
-    /// A secure round runs.
+    /// An attempt at a round is in progress.
     Running(Box<Attempt>),
     /// No attempt runs. The next may begin at `not_before`, and the job fails at `deadline` if too few agencies are
     /// connected. Both times are `u64::MAX` while the job is held, halted or shutting down.
@@ -312,7 +312,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether a secure round runs right now.
+    /// Whether an attempt at a round is in progress.
     pub fn in_attempt(&self) -> bool {
         matches!(self.stage, Stage::Running(_))
     }

@@ -50,7 +50,8 @@ pub struct AgencyState {
     pub report: AgencyReport,
     /// The node's open session, if it is connected.
     pub session: Option<ConnectedAgency>,
-    /// The time since which the node has stayed disconnected because its budget ledger is outdated, in Unix seconds.
+    /// The time since which the node has stayed disconnected because its budget ledger lacks recent entries (for
+    /// example after a restore from a backup), in Unix seconds.
     pub away_since: Option<i64>,
     /// The newest manifest version that its node understood when it last connected.
     pub manifest_version: Option<u32>,
@@ -73,7 +74,7 @@ pub struct PersonState {
     pub account: Option<Account>,
 }
 
-/// The states that `aggregator role list` prints.
+/// Whether a person still holds a role, as `aggregator role list` prints it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
     /// The person holds the role.

@@ -79,8 +79,8 @@ pub async fn export(visitor: Visitor) -> Result<Response, ErrorPage> {
     Ok(page_content::file("application/json", catalog))
 }
 
-/// Renders one dataset with all agencies that have it, since a query or job addresses all these agencies' tables by one
-/// dataset name.
+/// Renders one dataset with all agencies that have it, because queries and jobs refer to all of their tables by one
+/// name.
 fn dataset(visitor: &Visitor, name: &str, entries: &[&Entry], words: &str) -> Markup {
     let cards = || entries.iter().filter_map(|entry| entry.card.as_ref());
     let records =

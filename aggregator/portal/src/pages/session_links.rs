@@ -52,7 +52,7 @@ pub async fn redeem(
 /// Ends the session, and redirects a single sign-on user to the identity provider's sign-out.
 ///
 /// # Errors
-/// If the store cannot be written: then the session continues.
+/// If the store cannot be written, in which case the user stays signed in.
 pub async fn sign_out(visitor: Visitor, headers: HeaderMap) -> Result<Response, ErrorPage> {
     let is_single_sign_on =
         visitor.session.as_ref().is_some_and(|session| session.user.is_single_sign_on);

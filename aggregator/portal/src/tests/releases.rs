@@ -1,4 +1,5 @@
-//! Tests of model downloads and job cancellation in the portal.
+//! Tests of model downloads and job cancellation in the portal. The test site has a finished job `over`, a running job
+//! `runs` and a queued job `waits`.
 
 use std::io::Read as _;
 

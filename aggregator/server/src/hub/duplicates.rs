@@ -1,10 +1,10 @@
 //! Detects two running copies of one agency's data directory, as when a node is migrated and the old one left running.
 //!
 //! Each node process reports its start time and budget ledger head. While one process is connected, a second one (the
-//! copy) is refused, and told why, if the copy's ledger is behind the last head known to the aggregator, or if the copy
-//! started before the connected process. A copy with a longer ledger must first check that its ledger contains the
-//! known head, because an old copy may have spent budget independently. Nothing is persisted: after the aggregator
-//! restarts, duplicates are detected again.
+//! copy) is refused if it started earlier, or if its ledger is behind the last head known to the aggregator. The
+//! refusal gives the reason. A copy with a longer ledger must first check that its ledger contains the known head,
+//! because an old copy may have spent budget independently. Nothing is persisted: after the aggregator restarts,
+//! duplicates are detected again.
 
 use std::collections::HashMap;
 

@@ -1,8 +1,8 @@
 //! Project membership of agencies. Until an agency joins, it receives only the charter (the project's terms), and none
 //! of the project's studies or jobs.
 //!
-//! Only the agency's replies to a charter in its current session count, because the agency may have left the project
-//! while disconnected.
+//! A reply to a charter counts only if the agency sent it in its current session, because the agency may have left the
+//! project while disconnected.
 
 use std::collections::HashMap;
 

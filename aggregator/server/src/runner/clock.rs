@@ -1,11 +1,12 @@
-//! A job's clock. It pauses while the aggregator is stalled, so that a full disk causes no agency to time out.
+//! A job's clock. It pauses while the aggregator is stalled, for example by a full disk, so that the stall does not
+//! make agencies time out.
 
 use std::time::{Duration, Instant};
 
 use tributary_coordinator::Now;
 
-/// Maximum time that the clock counts for one wait for a command from the hub. The hub ticks five times a second, so a
-/// longer gap is the hub's delay and not an agency's.
+/// Each wait for the hub's next command advances the clock by at most this much. The hub ticks five times a second, so
+/// a longer gap is the hub's delay and not an agency's.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(1);
 
 /// The elapsed time of a job, starting at 0.

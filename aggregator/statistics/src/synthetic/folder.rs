@@ -25,8 +25,9 @@ pub(super) struct OutputFolder {
 }
 
 impl OutputFolder {
-    /// Checks, without changing anything, that the table's files can be written without replacing a file that this
-    /// command did not write.
+    /// Checks that writing the table's files would replace only files that this command wrote, unless `force` is set.
+    /// Nothing is written yet. `has_measurement` says whether those files include the measurement: the noisy counts
+    /// from which the rows are generated.
     pub(super) fn open(
         root: &Path,
         table: &str,

@@ -7,7 +7,8 @@ use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{map_rows, query, query_scalar};
 
-/// The `source` value of details that an operator has entered. It is stored: never reword it.
+/// The `source` value of details that an operator has entered. Existing databases contain this value, so it must not
+/// change.
 pub const OPERATOR: &str = "operator";
 
 /// One party's description of a person. Unknown fields are empty.

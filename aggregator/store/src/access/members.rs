@@ -166,7 +166,7 @@ impl Store {
         Ok((affected_rows > 0).then_some(orphaned_work))
     }
 
-    /// Revokes a certificate and all certificates renewed from it. Returns how many certificates that is, or 0 if
+    /// Revokes a certificate and all certificates renewed from it. Returns the number of these certificates, or 0 if
     /// `serial` is unknown.
     pub async fn revoke_certificate(&self, serial: &str, now: i64) -> Result<u64, StoreError> {
         let mut tx = self.pool.begin().await?;

@@ -1,4 +1,4 @@
-//! Tests of full and incremental backups, and of copying a state whose object store has lost objects.
+//! Tests of full and incremental backups, and of copying a database whose object store has lost objects.
 
 use super::tests::{dump, populated_store};
 use super::*;

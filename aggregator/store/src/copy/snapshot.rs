@@ -24,8 +24,8 @@ impl Store {
     /// writes are allowed.
     ///
     /// # Errors
-    /// If the file exists or cannot be written, or the object store belongs to another state or cannot be reached. Then
-    /// there is no new file.
+    /// If the file exists or cannot be written, or the object store belongs to another aggregator database or cannot be
+    /// reached. No new file remains after an error.
     pub async fn snapshot(&self, path: &Path) -> Result<BackupIndex, StoreError> {
         self.snapshot_since(path, None).await
     }

@@ -1,5 +1,5 @@
-//! The job queue, with manual holds, priorities and retirement (hiding finished jobs from lists), which the
-//! `arrangement` table stores.
+//! The job queue. The `arrangement` table stores manual holds, priorities and retirement (hiding a finished job from
+//! lists).
 //!
 //! This module does not determine why a job is waiting or which agencies are connected.
 

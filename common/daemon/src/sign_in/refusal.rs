@@ -67,7 +67,7 @@ pub enum Refusal {
          this site."
     )]
     NoGroups(String),
-    /// The provider omitted the groups, or their number exceeds the limit.
+    /// The user is in too many groups: the provider left them out of the token, or sent more than this site accepts.
     #[error(
         "You are in more groups than a token can list. Your organisation's sign-in provider must be configured to \
          send only the groups that this site uses."

@@ -117,8 +117,8 @@ impl Composition {
         let size = points.next_power_of_two();
         let sum = self.tilted_sum(theta, size)?;
         let [k, ..] = self.cumulant(theta);
-        // Scan epsilon from the highest loss downwards. Each grid step adds to delta `1 - e^-step` times the mass at
-        // higher losses, in which each point is weighted by `e^(next_loss - loss)`.
+        // Scan epsilon from the highest loss downwards. Each grid step increases delta by `1 - e^-step` times a
+        // weighted sum of the mass at higher losses. A point at loss `l` has the weight `e^(next_loss - l)`.
         let gain = -(-step).exp_m1();
         let mut discounted = 0.0;
         for index in (first..first + size as i64).rev() {

@@ -7,10 +7,11 @@
 //! privacy budget.
 //!
 //! For the estimate, releases are composed by fast Fourier transform, and epsilon is read off the composed
-//! distribution. Discretisation, truncation and aliasing all push the result upwards; what makes it an estimate and not
-//! a bound is that floating-point errors of the transform are small but not proven, and that a distributed discrete
-//! Gaussian is accounted as its continuous analogue. The estimate must never be charged: it holds for releases that
-//! were all fixed before the first release was made, and is not a privacy filter for adaptively chosen releases.
+//! distribution. Discretisation, truncation and aliasing all push the result upwards. The result is still only an
+//! estimate, for two reasons: the transform's floating-point errors are small but have no proven bound, and a
+//! distributed discrete Gaussian is accounted as its continuous analogue. The estimate must never be charged: it holds
+//! for releases that were all fixed before the first release was made, and is not a privacy filter for adaptively
+//! chosen releases.
 //!
 //! This module is independent of clip norms, scales, cohorts and nodes.
 

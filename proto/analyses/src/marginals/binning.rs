@@ -14,7 +14,8 @@ const MIN_CATEGORY_SIZE: f64 = 3.0;
 /// deviation of a count. The value was tuned on census data.
 const MAX_LOSS: f64 = 15.0;
 
-/// A column of at most this many distinct numbers is binned as finely as a category, so that a rare label keeps its bin.
+/// A column of at most this many distinct numbers is binned as finely as a categorical column, so that a rare value,
+/// such as the 1 in a 0/1 outcome column, keeps its own bin.
 const FEW_VALUES: usize = 12;
 
 /// The bins of one column.
@@ -100,8 +101,8 @@ fn group_numbers(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usize>>
     let (base_distance, limit) = if occupied.len() <= FEW_VALUES {
         (1.0, min_limit)
     } else {
-        // Capping the loss at `total / MAX_LOSS` leaves a dataset with few rows several bins, although their counts
-        // are noisy.
+        // Cap the allowed loss at `total / MAX_LOSS`, so that even a small dataset keeps several bins, although their
+        // counts are noisy.
         (jaggedness(&occupied), (MAX_LOSS * noise).min(total / MAX_LOSS).max(min_limit))
     };
     let loss = |a: f64, b: f64| {

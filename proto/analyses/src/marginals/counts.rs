@@ -12,7 +12,7 @@ pub struct Counts {
     pub rows_noise: f64,
     /// The columns, in the order of the analysis.
     pub columns: Vec<BinnedColumn>,
-    /// The tables of one, two and three columns.
+    /// The one-way, two-way and three-way contingency tables.
     pub tables: Vec<CountTable>,
     /// The relative numbers of persons with one row, two rows and so on. Empty if each privacy unit is one row.
     pub person_sizes: Vec<f64>,

@@ -98,7 +98,8 @@ pub enum Transformation {
     Differs(f64),
     /// Whether a categorical column has this value. It must be the first operation.
     Is(String),
-    /// Whether a categorical column has a listed value other than this one. It must be the first operation.
+    /// Whether a categorical column has one of the other values that the job declares for that column. It must be the
+    /// first operation.
     IsNot(String),
 }
 

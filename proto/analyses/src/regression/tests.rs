@@ -332,7 +332,7 @@ fn fit_costs(transform: fn(f64) -> f64, random: &mut Random) -> Fit {
 }
 
 #[test]
-fn noisy_score_gets_a_larger_share_within_the_same_sensitivity() {
+fn score_gets_more_than_its_default_share_of_the_sensitivity_when_noise_dominates() {
     let (model, mut context) = (model(Family::Linear, &["x"]), context(false, None));
     context.variables[0].kind = VariableKind::Number { min: 0.0, max: 2000.0 };
     context.variables[1].kind = VariableKind::Number { min: 0.0, max: 1.0 };

@@ -151,7 +151,7 @@ impl Calibration {
         })
     }
 
-    /// The correction that the rounds before this training round have found.
+    /// Returns the correction fitted by the calibration rounds before `training_round`.
     #[must_use]
     pub fn adjustment(&self, training_round: u32, state: &ModelState) -> Adjustment {
         self.fit(training_round, state).adjustment()

@@ -1,4 +1,4 @@
-//! The decisions that drafting commands report to the user, and the questions that they ask when a guess is too risky.
+//! Commands that draft a job file report their decisions to the user, and ask a question when a guess is too risky.
 
 use serde::Serialize;
 use tributary_value::terminal::printable;
@@ -13,7 +13,7 @@ pub enum Topic {
     Positive,
     /// The value that marks the event in a time-to-event target.
     Event,
-    /// The exposure of a count.
+    /// The exposure (time or population at risk) of a count target.
     Exposure,
     /// Rows that are not used.
     Rows,

@@ -58,7 +58,8 @@ pub enum ModelSpec {
     None,
 }
 
-/// Policy names of the families that need the libtorch trainer.
+/// The families that need the libtorch trainer, as node policies name them. `encoder-pairs` is an encoder with adapters
+/// for text pairs, and `encoder-whole` is an encoder whose weights are all trained.
 pub const LIBTORCH_FAMILIES: [&str; 5] =
     ["decoder", "encoder-pairs", "encoder-whole", "graph", "pretrained"];
 

@@ -34,7 +34,8 @@ pub(super) fn check_memory(microbatch: u32, context: u32, logits: u32) -> Result
 
 /// Estimates one thread's activation bytes for a microbatch: ten vectors of model width and four of feed-forward width
 /// per position and block, three logit vectors per predicted position, and the same again for gradients. This matches
-/// measurements with the torch crate's example `lm_step 3 1m` with microbatches of 1 to 32.
+/// measurements from the torch crate's example `lm_step` (3 repeats of its model `1m`), for microbatches of 1 to 32
+/// windows.
 pub(super) fn microbatch_bytes(
     [layers, width, hidden, microbatch]: [u32; 4],
     predicted_fraction: f64,

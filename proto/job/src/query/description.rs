@@ -172,7 +172,7 @@ impl QuerySpec {
 }
 
 impl Person {
-    /// Describes which rows of each person an answer counts.
+    /// Describes which of each person's rows are included in an answer.
     pub fn describe(&self, version: Version) -> String {
         let rows = match self.records {
             1 => "1 row of each person counts".to_owned(),

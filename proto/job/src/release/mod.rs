@@ -38,7 +38,8 @@ trait OperationKind {
 
 /// How a round accesses the state's model-sized vectors.
 pub(crate) enum StateAccess {
-    /// No access, except that an evaluation may copy the current parameters as those of the best model so far.
+    /// Access to only the outline, which is the state without these vectors. As an exception, an evaluation may copy
+    /// the current parameters as those of the best model so far.
     Outline,
     /// Element-wise access, in which each coordinate depends only on the same coordinate of the sum: see
     /// [`training::step`].

@@ -12,8 +12,8 @@ use crate::spec::JobSpec;
 
 /// A low but plausible variance of `u` for well-chosen bounds: a standard deviation of 0.1 times the width of the
 /// bounds, so `(0.1 * 2)^2`. The ratio of standard deviation to width is 0.29 for a uniform distribution, and 0.125 for
-/// a normal one with bounds at four standard deviations. If the noise floor (the smallest measurable variance) is below
-/// this constant, a warning blames wide bounds and not the noise.
+/// a normal one with bounds at four standard deviations. The warning about an unmeasurable variance blames the noise if
+/// the noise floor (the smallest measurable variance) exceeds this constant, and otherwise blames wide bounds.
 const MIN_TYPICAL_VARIANCE: f64 = 0.04;
 
 pub(super) struct Statistics;

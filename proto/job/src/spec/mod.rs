@@ -161,7 +161,7 @@ impl JobSpec {
             // A person column limits each person's rows, so an added record could displace another one. Adding one
             // record would then change the contributions of two records, although mode `record` accounts for only one.
             (PrivacyMode::Record, Some(_)) => refuse(
-                "mode \"record\" protects single records and needs no person column: persons are the unit of mode \
+                "mode \"record\" protects single records and allows no person column: to protect persons, use mode \
                  \"person\"",
             ),
             _ => Ok(()),

@@ -20,7 +20,8 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         // Reload the round keys for each group. Otherwise the compiler would keep copies on the stack, which are never
         // wiped.
         let [whitening, rounds @ .., last] = &black_box(keys).0;
-        // The counter is big-endian, so its last byte is the word's highest, which `<< 56` addresses below.
+        // The counter is big-endian, so its least significant byte becomes the highest byte of the 64-bit word. `<< 56`
+        // below puts the block's index within the group into that byte.
         let counter = group_index.wrapping_mul(BLOCKS as u64).swap_bytes().cast_signed();
         let base = _mm512_set_epi64(counter, 0, counter, 0, counter, 0, counter, 0);
         let base = _mm512_xor_si512(base, broadcast_key(whitening));

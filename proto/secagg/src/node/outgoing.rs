@@ -30,7 +30,7 @@ impl Upload {
         Self { next: first_chunk, ..self.clone() }
     }
 
-    /// Context of the attempt whose vector this is.
+    /// Returns the context hash of the attempt that this upload belongs to.
     #[must_use]
     pub fn context(&self) -> Digest {
         self.context

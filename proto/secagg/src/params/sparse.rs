@@ -55,8 +55,7 @@ pub(super) fn is_valid_degree(degree: u16, n: u16) -> bool {
     (2..=MAX_DEGREE).contains(&degree) && degree.is_multiple_of(2) && degree.saturating_add(1) < n
 }
 
-/// The least `shamir_t` that protects `n` nodes with `corrupt` corrupt ones
-/// among them in the graph of this degree.
+/// Returns the smallest secure `shamir_t` for a graph of this degree with `n` nodes, of which `corrupt` are corrupt.
 pub(super) fn min_shamir_t(n: u16, corrupt: u16, degree: u16, settings: SolverSettings) -> u16 {
     let bound = per_node_bound(n, settings.security_bits + 1);
     let max_corrupt_among =

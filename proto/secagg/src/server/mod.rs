@@ -222,7 +222,7 @@ impl ServerRound {
         }
     }
 
-    /// The nodes whose answer the running phase still waits for.
+    /// Returns the nodes that have yet to respond in the current phase.
     #[must_use]
     pub fn waiting_for(&self) -> NodeSet {
         match &self.stage {

@@ -5,7 +5,7 @@
 //! Python node must reject invalid messages. Without `python3` the tests print a notice and pass, unless
 //! `TRIBUTARY_REQUIRE_PYTHON=1` is set.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests may panic")]
 
 use crate::common;
 mod attacks;

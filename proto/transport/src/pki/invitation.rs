@@ -16,7 +16,7 @@ pub struct Invitation {
     pub token: EnrolmentToken,
 }
 
-/// Text that is not an invitation. No variant repeats the text, which may hold a token.
+/// An error from parsing an invitation. No message quotes the input, which may hold a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvitationError {
     /// The text does not consist of an address followed by a token.

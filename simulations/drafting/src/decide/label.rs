@@ -232,7 +232,7 @@ fn numeric_target(
 
 /// Prepares a numeric part of the label (target, duration or exposure): rows with a missing value, a word or a sentinel
 /// are left out, because clamping them to a bound would still give a wrong label. `option` is the flag and value that
-/// change how words are read.
+/// the warning about words suggests to a user who wants to keep them.
 pub(crate) fn usable_numbers(
     column: &mut Column,
     keeps_sentinels: bool,

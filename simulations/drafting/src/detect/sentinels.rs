@@ -111,7 +111,7 @@ impl Measurements {
         self.sentinels.iter().map(|(number, _)| format_number(*number)).collect()
     }
 
-    /// A sentence without its full stop that names the sentinels of `column`.
+    /// Describes the sentinels of `column` in one sentence, without a final full stop.
     pub fn describe_sentinels(&self, column: &str) -> String {
         let rows: u64 = self.sentinels.iter().map(|(_, rows)| rows).sum();
         format!(

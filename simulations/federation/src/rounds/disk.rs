@@ -22,7 +22,8 @@ struct Job {
     start_state: Option<Vec<u8>>,
     /// The encoded model state and its round certificate.
     state: Option<(Vec<u8>, Vec<u8>)>,
-    /// The number and restart count of the last key epoch that the node responded to.
+    /// The number of the last key epoch that the node responded to, and how often that epoch's key agreement had been
+    /// restarted.
     answered_epoch: Option<(u32, u8)>,
     client_state: Option<Secret>,
     /// Identifies the loaded table to which the job is pinned, so that the job's held-out records cannot change.

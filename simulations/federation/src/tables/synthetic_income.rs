@@ -1,8 +1,9 @@
 //! Synthetic income data, for demonstrating a model's bias by sex without downloads.
 //!
 //! The output is a folder of CSV files with the same layout as for real tables. Income depends on work, education and
-//! sex roughly as in a census, and all agencies share one distribution. Rows can be removed selectively at some
-//! agencies, a bias that neither the remaining rows nor local accuracy reveals. This module is independent of jobs.
+//! sex roughly as in a census, and all agencies share one distribution. Rows of high-income women can be removed at
+//! some agencies. This bias is hard to notice, because the remaining rows are correct and the model is still accurate
+//! on them. This module is independent of jobs.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,6 +1,6 @@
-//! An adapter that gives every row of a table a label, which the reader of datasets requires, and records what a
-//! dataset does not keep: identifiers, exposures (the time or size to which a count is proportional), unscaled numbers,
-//! and which cells are empty.
+//! A table adapter that adds a placeholder label to every row, because the dataset reader requires a label. The adapter
+//! also records what a dataset does not keep: identifiers, exposures (the time or size to which a count is
+//! proportional), unscaled numbers, and which cells are empty.
 
 use tributary_data::DataError;
 use tributary_data::mapping::MappedTable;

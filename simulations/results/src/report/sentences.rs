@@ -173,7 +173,7 @@ mod tests {
         bad.test_auc = Some(0.60);
         assert!(headline(&bad).contains("does not beat"));
         assert!(result(&bad).contains("but 0.110 below the best single-agency model"));
-        // The report does not advise against a model that has not finished training.
+        // The report omits an unfavourable comparison with single-agency models unless training has converged.
         bad.learning_curve.truncate(2);
         let (words, gain) = (headline(&bad) + &result(&bad), format_gain(&bad, 0.71));
         assert!(words.contains("too few evaluations") && gain == "not known yet", "{words}");

@@ -70,8 +70,9 @@ pub struct Summary {
     /// The federated model's mean loss: cross-entropy in nats, squared error for regression, or Poisson deviance for
     /// counts.
     pub test_log_loss: f64,
-    /// The model's loss compared with that of a constant prediction, its mean predictions and its calibration curve on
-    /// the test table. Absent for models without a label, and where each agency keeps a model of its own.
+    /// The model's calibration on the test table: its mean predictions, its calibration curve, and its loss compared
+    /// with that of a constant prediction. Absent for models without a label, and where each agency keeps a model of
+    /// its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calibration: Option<Calibration>,
     /// Number of records in the test table.

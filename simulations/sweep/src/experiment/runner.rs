@@ -389,7 +389,7 @@ fn bits_per_token(job: &JobSpec, evaluation: &Evaluation) -> Option<f64> {
 /// Returns a metric's value, or an error if it is missing or not finite.
 fn require_defined(quality: Option<f64>) -> Result<f64, SimulationError> {
     quality.filter(|value| value.is_finite()).ok_or_else(|| {
-        let problem = "the quality on the held-out records is not defined: the model has diverged, or \
+        let problem = "a metric on the held-out records is undefined: the model has diverged, or \
                        there are no records";
         SimulationError::Data(problem.into())
     })

@@ -170,8 +170,8 @@ impl Source {
             return Ok(DataDir::new(destination));
         }
         let lock = File::create(&path).map_err(SimulationError::io(&path))?;
-        // The operating system releases the lock even if its holder crashes. Without file locks, several processes
-        // build the same tables, which only wastes time.
+        // The operating system releases the lock even if its holder crashes. If the file system does not support locks,
+        // several processes may build the same tables, which only wastes time.
         let _ = lock.lock();
         if destination.is_dir() {
             drop(fs::remove_file(&path));

@@ -127,7 +127,7 @@ proptest! {
             let spec = spec(3, Some(("who", 3)));
             let data = Dataset::read_tolerant(text.as_bytes(), &spec).unwrap().0;
             let all = rows_by_person(&data);
-            // Persons are numbered by their first row.
+            // Persons are numbered in order of first appearance.
             let mut order: Vec<u8> = Vec::new();
             rows.iter().for_each(|(who, _)| if !order.contains(who) { order.push(*who) });
             order.into_iter().zip(all).collect::<Vec<_>>()

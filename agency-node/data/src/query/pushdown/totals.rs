@@ -185,7 +185,7 @@ impl Term {
         Self::Product(factors, sum)
     }
 
-    /// Returns the total contribution of a group of `rows` rows that `cells` represents.
+    /// Returns the total contribution of a group with `rows` rows. `cells` holds the group's representative values.
     fn sum(&self, cells: &[CellValue], rows: u64, sums: &[i128]) -> i128 {
         let max_sum = i128::from(rows) * i128::from(FIXED_POINT_SCALE);
         let (factors, sum) = match self {

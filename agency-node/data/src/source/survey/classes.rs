@@ -247,8 +247,8 @@ impl IndexMut<Class> for Counts {
     }
 }
 
-/// Whether a text is a code such as `V17` or `AB-1234`, which no format affects: it starts with a letter, and has neither a
-/// decimal mark nor the blank that follows the name of a month.
+/// Whether a text is a code such as `V17` or `AB-1234`, which no format affects: it starts with a letter, and has no
+/// point, comma or space. A text with a space could be a date that starts with a month name.
 fn is_code(text: &[u8]) -> bool {
     let is_plain = |byte: &u8| byte.is_ascii() && !matches!(byte, b'.' | b',' | b' ');
     text.first().is_some_and(u8::is_ascii_alphabetic) && text.iter().all(is_plain)

@@ -120,9 +120,8 @@ fn early_end_refunds_the_unused_releases() {
     assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), ledger.status("d"));
 }
 
-/// Small jobs exhaust the budget sooner under Gaussian accounting than under Renyi accounting, which then admits
-/// further jobs. A job that fits under only one method is still charged under both, and so exhausts the budget of the
-/// other method.
+/// Small jobs exhaust the budget under Gaussian accounting first, and Renyi accounting then admits further jobs. A job
+/// that fits under only one method is still charged under both, and so exhausts the budget of the other method.
 #[test]
 fn jobs_fit_while_either_accounting_method_has_budget() {
     let identity = identity();

@@ -516,7 +516,7 @@ fn model_card_that_names_agencies_is_never_auto_approved() {
     // A job that adds free text to the model card is not approved automatically either.
     fixture.spec.card = Some(CardSpec { limits: Some("none known".into()), ..CardSpec::default() });
     assert!(
-        fixture.pending_reason().contains("unreviewed text that speaks for this agency"),
+        fixture.pending_reason().contains("unreviewed text that makes claims on this agency's behalf"),
         "{}",
         fixture.pending_reason()
     );
@@ -543,7 +543,7 @@ fn describe_basis(fixture: &ApprovalFixture) -> String {
 }
 
 #[test]
-fn approval_stays_valid_when_another_stewards_lapses() {
+fn approval_stays_valid_when_a_second_approval_lapses() {
     let lapses: [fn(&mut ApprovalFixture); 4] = [
         |fixture| {
             fixture.consent.stewards.remove("joe");

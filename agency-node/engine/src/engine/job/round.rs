@@ -201,8 +201,8 @@ impl ActiveJob {
         Ok(())
     }
 
-    /// Returns the plan of the attempt that the aggregator announced. Fails if it would charge a second attempt in a
-    /// round that allows only one charge.
+    /// Returns the plan of the attempt that the aggregator announced. Fails if the attempt needs a charge, but the
+    /// round allows only one charge and has already been charged.
     fn announced_attempt(
         &self,
         ledger: &BudgetLedger,

@@ -83,7 +83,7 @@ fn personal_tensor_update_survives_a_restart_and_skips_dropouts() {
 }
 
 /// The job advanced two rounds after the node sent its vector. With a SCAFFOLD control variate the node would have to
-/// stop participating, but personalised tensors bias no other agency's model.
+/// stop participating, but it can continue with stale personalised tensors, because they bias no other agency's model.
 #[test]
 fn node_that_missed_rounds_continues_with_its_personal_tensors() {
     let (mut federation, epoch_facts) = federation();

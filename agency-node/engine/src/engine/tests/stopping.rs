@@ -185,7 +185,7 @@ fn false_completion_claim_by_the_aggregator_is_detected() {
 
 /// The attack: the aggregator sends a reconnecting node a state with a forged evaluation history.
 #[test]
-fn a_state_with_another_history_than_the_certified_one_is_refused() {
+fn state_with_a_forged_evaluation_history_is_refused() {
     let mut federation = early_stopping_federation(&job_without_noise());
     let epoch_facts = federation.agree_keys(1);
     let mut certified = CertifiedProgress::initial(&federation);

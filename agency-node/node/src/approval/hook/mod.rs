@@ -31,8 +31,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Delay before retrying after a database error.
 const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Returns the hex hashes of the jobs and studies in these outputs, each with whether it needs a steward's approval. A
-/// new policy or dataset card can remove that need, by authorising a request or excluding a study.
+/// Returns the hex hashes of the jobs and studies in these outputs, each with whether it needs a steward's approval.
+/// That need ends if a new policy approves the request automatically, or if a new dataset card's terms of use forbid
+/// the study's purpose.
 pub fn approval_needs(outputs: &[Output]) -> Vec<(String, bool)> {
     let needs_steward = |answer: &JobDecision| match answer {
         // A steward cannot decide while the dataset is unreadable or the base model is missing.

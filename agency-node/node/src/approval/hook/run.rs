@@ -14,7 +14,8 @@ pub(super) struct PendingRequest {
     pub(super) name: String,
     /// The dataset that it asks for.
     pub(super) dataset: String,
-    /// `job`, `study`, or `project` for an invitation to join a project, which the other fields treat as a study.
+    /// `job`, `study` or `project` (an invitation to join a project). For a project, the other fields are filled in as
+    /// for a study.
     pub(super) kind: &'static str,
     /// A study's title, which may contain any characters, or a job's name.
     pub(super) title: String,

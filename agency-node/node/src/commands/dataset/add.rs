@@ -322,7 +322,7 @@ pub(super) fn declared_count_warning(dataset: &str, declared: u64, rows: u64) ->
     Some(format!(
         "--declared-records is {declared}, but the table has {rows} rows. Jobs use the declared numbers: if a \
          declared number is far too large, training makes smaller steps, and all agencies' query and evaluation \
-         results lose precision. After a mistake, `agency-node dataset declare` corrects the number"
+         results lose precision. If the number is wrong, correct it with `agency-node dataset declare`"
     ))
 }
 

@@ -26,8 +26,8 @@ pub(super) fn owner_settings(source: &Source) -> (&str, &str) {
     )
 }
 
-/// Returns the privacy unit of a dataset's budget. A dataset without a budget gives `Record`, because such a dataset is
-/// refused by a separate check.
+/// Returns the privacy unit of a dataset's budget. Defaults to `Record` for a dataset without a budget, which a
+/// separate check refuses.
 pub(super) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Result<ProtectedUnit> {
     let ledger = BudgetLedger::replay(&dir.storage().await?.ledger_entries().await?)?;
     Ok(ledger.account(dataset).map_or(ProtectedUnit::Record, |account| account.limit.unit))
@@ -37,8 +37,8 @@ pub(super) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Resu
 const MAX_LISTED_FILES: usize = 20;
 
 /// Adds the detected format to the mapping and reports it. Returns how many rows were read, if that is known. Fails,
-/// with the lines to add to the mapping, if the format is ambiguous. The checks are stricter when the privacy `unit` is
-/// a person.
+/// with the lines to add to the mapping, if the format of the file or of a column is ambiguous, except that two-digit
+/// years only cause a warning. The checks are stricter when the privacy `unit` is a person.
 pub(super) fn detect_format(
     unit: ProtectedUnit,
     path: &Path,

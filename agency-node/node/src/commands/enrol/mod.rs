@@ -93,7 +93,7 @@ impl Enrol {
         let dir = DataDir::open(&path)?;
         let config = dir.config()?;
         println!(
-            "compare these fingerprints with the central team, through a channel other than this connection:"
+            "compare these fingerprints with the central team, over a separate channel such as a phone call:"
         );
         println!(
             "  this agency's signing key    {}",

@@ -67,7 +67,7 @@ fn check_job_log(
         match found {
             Some(hash) if *hash == signed_head => {}
             Some(hash) => bail!(
-                "the job log was rewritten: the aggregator signed that entry {} is {signed_head}, but in {} it is \
+                "the job log was rewritten: the aggregator signed the hash of entry {} as {signed_head}, but in {} it is \
                  {hash}. Keep the checkpoint and the log as proof",
                 stored.length - 1,
                 job_log.display()

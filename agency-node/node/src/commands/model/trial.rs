@@ -224,8 +224,9 @@ fn time_gradients(
     })
 }
 
-/// Returns a synthetic row that fills the model's input: features in `[0, 1)`, or tokens. The first half of a row with
-/// a prompt, and the second half of a pair of texts, are marked as input-only tokens.
+/// Returns a synthetic row that fills the model's input: features in `[0, 1)`, or tokens. If the job has prompts or
+/// conversations, the row's first half is marked as input-only tokens. If it has pairs of texts, the row's second half
+/// is.
 fn synthetic_row(data: &DataSpec, row: usize) -> Vec<f32> {
     let width = data.input_width();
     let value = |position: usize| {

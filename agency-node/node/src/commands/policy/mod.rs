@@ -14,7 +14,7 @@ pub(crate) enum Policy {
     Example,
     /// Check the policy of a data directory.
     Check(DataDirArg),
-    /// Add a dataset, an operation or a steward to the policy file. Its comments and all other rules stay.
+    /// Add a dataset, an operation or a steward to the policy file. Comments and all other rules are preserved.
     Allow(allow::Allow),
 }
 

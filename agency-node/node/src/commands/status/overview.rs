@@ -52,7 +52,7 @@ pub(crate) struct DatasetState {
     pub(crate) retired: Option<String>,
     /// Time of withdrawal, in RFC 3339 format.
     pub(crate) withdrawn: Option<String>,
-    /// Why its file cannot be read, or does not fit its mapping, card or stored format any more.
+    /// Why the dataset's file cannot be read, or no longer matches the dataset's mapping, card or stored format.
     pub(crate) problem: Option<String>,
     /// A warning if the table had more rows than declared when the daemon last answered a query.
     pub(crate) excess_rows: Option<String>,

@@ -225,7 +225,7 @@ fn version_field(version: Option<&str>) -> Markup {
     let version_note = version.map_or("The dataset cannot be read now.".to_owned(), |version| {
         format!("The current version is {version}. A changed file or mapping voids an approval of only this version.")
     });
-    let hint = format!("{version_note} Choose every version for tables that grow.");
+    let hint = format!("{version_note} If the table grows, approve every version.");
     Field { name: "version", label: "Version of the dataset", hint: &hint, value }.select(&choices)
 }
 

@@ -1,4 +1,4 @@
-//! The node's audit log. The engine defines its events, and its head is stored in a separate file.
+//! The node's audit log. The engine defines the log's events, and the log's head is stored in a separate file.
 
 pub mod head;
 pub mod notification_kinds;

@@ -107,7 +107,7 @@ fn a_person_with_one_bad_row_adds_exact_zeros() {
 }
 
 /// Checks on this machine that a row's gradient is bit-identical whatever the other rows of its microbatch hold, as the
-/// sensitivity bound requires. Whether the row's position matters may vary by machine.
+/// sensitivity bound requires. Independence of the row's position is not asserted, because it varies by machine.
 #[test]
 fn row_gradient_is_bitwise_independent_of_other_rows() {
     let (p, network, inputs) = classifier();

@@ -69,7 +69,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
                 schema.agencies.into_iter().map(|(name, _)| name).collect(),
             ));
         }
-        // An analysis without epsilon adds no noise, so `Multiplier(0.0)` is only a placeholder.
+        // With `--epsilon none`, the analysis adds no noise, so `Multiplier(0.0)` is only a placeholder.
         let noise = self.options.epsilon().map_or(Noise::Multiplier(0.0), Noise::Epsilon);
         let (study, project) = (self.study.as_deref(), self.project.as_deref());
         let request = QueryRequest {

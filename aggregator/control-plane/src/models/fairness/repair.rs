@@ -28,7 +28,7 @@ const INEFFECTIVE_KEEP_RATE: f64 = 0.95;
 /// Returns the repair job's file, given the original job's file and fairness results.
 ///
 /// # Errors
-/// With the reason why omitting records cannot reduce the gap.
+/// Fails if no repair job can be derived, for example because omitting records cannot reduce the gap.
 pub fn write_repair_job(id: &str, file: &str, results: &Fairness) -> anyhow::Result<String> {
     let mut spec = JobSpec::from_toml(file).with_context(|| format!("the file of job {id}"))?;
     let gate_result = results.checked.as_ref();

@@ -27,9 +27,9 @@ pub(super) async fn contributing_rounds(
     Ok(job.plan().contributing_rounds(completed, &evaluations(store, id, job).await?))
 }
 
-/// Like [`contributing_rounds`], but counts every round if the store has lost the evaluation sums, which identify the
-/// best model and so exclude the rounds after that model. The list of models that used an agency's data must never be
-/// incomplete.
+/// Like [`contributing_rounds`], but counts every round if the store has lost the evaluation sums, without which the
+/// round of the best model is unknown. Overcounting is the safe error, because the list of models that used an agency's
+/// data must be complete.
 pub(super) async fn max_contributing_rounds(
     store: &Store,
     id: &str,

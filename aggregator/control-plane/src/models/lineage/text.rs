@@ -1,4 +1,4 @@
-//! Formats lineage reports for a terminal, around the display form of a
+//! Formats lineage reports for a terminal. A report has a short header, followed by the `Display` output of its
 //! [`Lineage`](tributary_model_files::provenance::Lineage).
 
 use std::collections::BTreeSet;

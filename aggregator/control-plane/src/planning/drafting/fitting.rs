@@ -109,7 +109,8 @@ impl<'a> AdjustableSettings<'a> {
         self.request.family.as_deref().unwrap_or(best)
     }
 
-    /// Adjusts the draft until no refusal is foreseen.
+    /// Adjusts the draft until no further adjustment helps, and returns the job or the agencies that would still refuse
+    /// it.
     pub(super) fn fit(mut self, draft: &mut Draft) -> Result<Attempt, String> {
         let mut text = self.render(draft)?;
         if self.limits.is_empty()
@@ -226,7 +227,8 @@ impl<'a> AdjustableSettings<'a> {
         Ok(text)
     }
 
-    /// Whether a learning curve is wanted and allowed. Evaluation rounds cannot measure times to an event.
+    /// Whether a learning curve is wanted and allowed. Evaluation rounds do not support survival (time-to-event)
+    /// models.
     fn draws_learning_curve(&self) -> bool {
         let is_allowed = |kind: Operation| {
             let allows_operation = |limits: &Limits| {

@@ -51,7 +51,7 @@ async fn device_flow_issues_one_token_after_user_approval() {
     }
     poll(&fixture, &secret).await.assert_contains("\"waiting\"");
     enter_code(&fixture, &session, &code, "allow").await.assert_contains("is allowed");
-    // Polling needs the secret, so the code does not work. `over` means that no such request is pending.
+    // Polling with the code instead of the secret yields no token. `over` means that no such request is pending.
     poll(&fixture, &code).await.assert_contains("\"over\"");
     let allowed = poll(&fixture, &secret).await;
     let token = EnrolmentToken::parse(allowed.text_after("\"token\":\"", '"')).unwrap();

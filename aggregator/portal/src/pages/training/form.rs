@@ -46,8 +46,8 @@ pub async fn page(
     run_throttled(async move { show(&visitor, Choices(fields)).await }).await?
 }
 
-/// Renders the same page for a form with many columns, which is posted. Although it is a POST, the request changes no
-/// stored state.
+/// Renders the same page for a POST request, which the form uses if there are many columns. Although it is a POST, the
+/// request changes no stored state.
 ///
 /// # Errors
 /// Fails if the store cannot be read.
@@ -268,7 +268,7 @@ impl Form<'_> {
             || FURTHER_FIELDS.iter().any(is_used)
             || problem_of(self.field_error, "job").is_some();
         let families = [
-            ("", "Boosted trees, or another model if more agencies allow it"),
+            ("", "Boosted trees, unless another model is more widely allowed"),
             ("mlp", "Neural network"),
             ("cox", "Cox model, for time-to-event data"),
         ];

@@ -39,7 +39,7 @@ const MAX_CHANGES_PER_HOUR: usize = 1000;
 /// One hour in seconds.
 const HOUR: i64 = 3600;
 
-/// The open studies and their delivery state at each agency.
+/// The loaded studies, including ended ones, and their delivery state at each agency.
 #[derive(Debug, Default)]
 pub(super) struct KnownStudies {
     /// All studies, in request order.
@@ -48,7 +48,7 @@ pub(super) struct KnownStudies {
     index_by_hash: HashMap<[u8; 32], usize>,
     /// The value of [`study_changes`](tributary_store::Store::study_changes) at the last read.
     seen_changes: (u64, u64),
-    /// Each agency's delivery state in its newest session.
+    /// The state of study delivery in each agency's newest session.
     sessions: HashMap<String, SessionStudies>,
     /// Study index and agency of each answer that is not stored yet.
     unstored_answers: VecDeque<(usize, String)>,

@@ -122,8 +122,8 @@ impl HubFixture {
         (fixture, training_job, query_job)
     }
 
-    /// Sets up a query that all agencies but the last have accepted, and submits a second one. No job trains. Returns
-    /// the fixture and the first query's hash.
+    /// Sets up a query that all agencies but the last have accepted, and submits a second one. The training job is
+    /// cancelled first. Returns the fixture and the first query's hash.
     async fn with_two_queries() -> (Self, [u8; 32]) {
         let (mut fixture, training_job, first) = Self::with_training_and_query().await;
         fixture.cancel("long").await;

@@ -24,7 +24,7 @@ pub(super) struct Interval {
     pub(super) unobserved: Cell,
     /// The records whose event or censoring falls in a later interval.
     pub(super) later: Cell,
-    /// The number of cells that `later` is the sum of.
+    /// The number of cells summed in `later`.
     later_cells: usize,
 }
 

@@ -33,7 +33,7 @@ const MAX_CONNECTIONS: u32 = 16;
 /// Timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Timeout for a statement's response. It exceeds the lock timeout.
+/// Timeout for a statement's response. It exceeds `lock_timeout` in `BEGIN_WRITE`.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Begins a write transaction that commits durably regardless of the server's default, with timeouts that limit

@@ -62,7 +62,7 @@ impl Objects {
     /// Uses `s3://BUCKET/PREFIX`. No request is made yet, and only the configured endpoint is ever contacted.
     ///
     /// # Errors
-    /// With a message if the address or access settings are invalid.
+    /// Fails if the address or access settings are invalid.
     pub fn bucket(address: &str, access: BucketAccess) -> Result<Self, String> {
         let bucket = Bucket::new(address, access)?;
         Ok(Self::new(address.trim_end_matches('/').to_owned(), Backend::Bucket(Arc::new(bucket))))

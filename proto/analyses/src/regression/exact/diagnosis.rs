@@ -110,7 +110,7 @@ pub(super) fn separation(design: &Design, step: &[f64]) -> AnalysisError {
     let consequence = match design.family {
         Family::Logistic => "the outcome is predicted perfectly in some or all rows",
         Family::Cox => "some rows have no event, or have their events before all other rows",
-        Family::Linear | Family::Poisson => "some rows have only counts of 0",
+        Family::Linear | Family::Poisson => "the outcome is 0 in all rows of some group",
     };
     AnalysisError(format!(
         "separation by {}: {consequence}, so the estimates are infinite. Remove the term, merge rare levels or exclude these rows",

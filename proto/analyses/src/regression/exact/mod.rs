@@ -1,6 +1,7 @@
 //! Regression from sums without noise: Newton's method with a line search, then the sandwich covariance (HC0).
 //!
-//! The number of rounds is fixed beforehand. Those that remain after convergence, or after an error, are empty.
+//! The number of rounds is fixed beforehand. Those that remain after convergence, or after an error, compute nothing
+//! from the records.
 
 mod diagnosis;
 mod risk_sets;

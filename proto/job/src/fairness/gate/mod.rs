@@ -118,8 +118,8 @@ impl Gate {
         }
     }
 
-    /// Returns, for each criterion, the minimum number of held-out records per group, counting only those with the
-    /// label to which the metric is restricted, if any. No model passes if any group has fewer.
+    /// Returns, for each criterion, the minimum number of held-out records that every group needs for a model to pass.
+    /// If the metric is restricted to one label, only records with that label count.
     pub fn min_records(&self) -> impl Iterator<Item = (&GateSpec, f64)> {
         let parameters = self.rate_parameters(z_score(1));
         let shortfall =

@@ -84,8 +84,9 @@ impl Graph {
             Some(Target::Inputs) => {
                 "; it learns to reconstruct its inputs, and can repeat records that it was trained on"
             }
-            // Warn the data steward here too: a regression network memorises records if its target column identifies
-            // the records, or if an input column contains the same information as the target column.
+            // Warn the data steward that the network can reproduce its training records' target values. A regression
+            // network memorises records if its target column identifies the records, or if an input column contains the
+            // same information as the target column.
             Some(Target::Features) => {
                 "; it learns to predict numbers, and can repeat those of records that it was trained on"
             }

@@ -8,7 +8,8 @@ use serde_json::{Value as Json, json};
 use super::tests::network;
 use super::*;
 
-/// A network with a step of every kind.
+/// A network with a step of every kind. Its description calls the `matmul` step a "product of values", and the
+/// `parameter` step a "learned value".
 fn every_step() -> Graph {
     let inputs = json!([
         { "shape": [1, 4, 6, 6] },

@@ -9,8 +9,9 @@
 //! - `found`: for each column, how often it was evaluated for a split, and its total gain.
 //! - `baseline`: for time to event, the baseline hazard integrated over each interval (not a running total).
 //! - `cuts`: each column's quantiles, from which splits are drawn.
-//! - `ranks`: each category's position when its column's categories are sorted by their rate of the last outcome or,
-//!   for centred and greedy trees with more than two outcomes, by the first principal component of their outcome rates.
+//! - `ranks`: each category's position when its column's categories are sorted by their rate of the highest-numbered
+//!   outcome (the last class, a high numeric label or high risk; see `estimates.rs`) or, for centred and greedy trees
+//!   with more than two outcomes, by the first principal component of their outcome rates.
 //! - `marginals` (centred and greedy): the fraction of records in each bin of each column.
 //! - `trends` (centred): each column's number of threshold splits so far, and for each output the total of those
 //!   splits' contrasts (signed gradient sums over the two branches), in noise standard deviations.

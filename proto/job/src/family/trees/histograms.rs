@@ -37,9 +37,10 @@ pub struct Query {
     /// Position of the column.
     pub column: usize,
     /// The ascending lower limit of every bucket but the first: a bin index for a numeric column, or a category's rank
-    /// by outcome for a categorical one. Bins are a column's fine subdivision; a bucket merges bins. Categories are
-    /// ranked by the share of their records that have the second of two outcomes or, with more outcomes, by the first
-    /// principal component of the outcomes' shares.
+    /// by outcome for a categorical one. Bins are a column's fine subdivision; a bucket merges bins. An outcome is a
+    /// class of the label; any other label has two outcomes, low and high (see `estimates`). With two outcomes,
+    /// categories are ranked by their rate of the second. With more, they are ranked by the first principal component
+    /// of their outcome rates.
     pub(super) thresholds: Vec<u32>,
 }
 

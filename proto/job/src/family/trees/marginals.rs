@@ -3,7 +3,8 @@
 //!
 //! On a small table, the noise of a count exceeds the number of records in a fine bin. Numeric columns are therefore
 //! counted in fewer, wider bins (`model.histogram_bins`), and category counts are shrunk towards their mean. Only
-//! `+ - * /` on f64 are used, in a fixed order, so all parties compute bit-identical results.
+//! correctly rounded f64 operations (`+ - * /` and `sqrt`) are used, in a fixed order, so all parties compute
+//! bit-identical results.
 
 use super::Trees;
 use super::bins::bins;

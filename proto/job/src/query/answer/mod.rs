@@ -67,7 +67,7 @@ pub enum Having {
     Any(Vec<Having>),
     /// Negation.
     Not(Box<Having>),
-    /// Two formulas compared.
+    /// A comparison of two formulas.
     Compare {
         /// The left operand.
         left: Formula,

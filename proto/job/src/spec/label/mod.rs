@@ -22,14 +22,14 @@ const MAX_COUNT: f64 = 16_777_216.0;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "LabelFields", into = "LabelFields")]
 pub struct LabelSpec {
-    /// Column of the label. A row whose cell is not one of the values is refused.
+    /// Column of the label. When a node runs a job, it skips rows whose label is not one of the allowed values.
     pub column: String,
     /// The values.
     pub values: LabelValues,
     /// The follow-up time column, with non-negative numbers. The label then marks an event at that time (positive) or
-    /// censoring (negative). Rows without a duration are rejected.
+    /// censoring (negative). Rows without a duration are skipped.
     pub duration: Option<String>,
-    /// For a count, the exposure column, with positive numbers. Rows without an exposure are rejected.
+    /// For a count, the exposure column, with positive numbers. Rows without an exposure are skipped.
     pub exposure: Option<String>,
     /// Training weights by class value. Unlisted classes have weight 1.
     pub class_weights: BTreeMap<String, f64>,

@@ -26,7 +26,7 @@ fn unknown_key_or_variant_suggests_the_nearest_match() {
 }
 
 #[test]
-fn every_error_has_its_line_and_its_path() {
+fn every_error_is_listed_separately_with_its_field_path() {
     let text = JOB
         .replace("[model]", "[modl]")
         .replace("hidden = [4]", "hidden = [4.5]")

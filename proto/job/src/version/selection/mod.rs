@@ -77,8 +77,8 @@ fn lacks_headroom(
 
 /// Whether clamping would affect feature standardisation or the fairness verdict.
 ///
-/// A column without missing values has as many values as there are records. If the count of its values is clamped and
-/// their sum is not, the mean is off by many standard deviations.
+/// Standardisation divides a column's sum by its count of values, which can be as large as the record count. If that
+/// count is clamped and the sum is not, the mean is off by many standard deviations.
 fn clamps_decisive_counts(
     spec: &JobSpec,
     declared: &[u64],

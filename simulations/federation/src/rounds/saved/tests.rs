@@ -29,7 +29,7 @@ fn toy() -> (Toy, tempfile::TempDir) {
 }
 
 /// Runs the scenario and saves its rounds in `save_dir`. `on_round` may inspect or copy the saved files after each
-/// round. Returns the evidence and the message on resuming or restarting, if any.
+/// round. Returns the evidence and, if the run was resumed or restarted, the message that says so.
 fn run(
     scenario: &Toy,
     data: &Path,

@@ -59,7 +59,7 @@ impl Faults {
         crashing.collect()
     }
 
-    /// Counts one round's time spent waiting for crashed agencies.
+    /// Records that the job has waited one more round for crashed agencies.
     ///
     /// # Errors
     /// If no crashed agency will restart.

@@ -12,7 +12,7 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec};
 
 use crate::error::SimulationError;
 
-/// The numeric columns of a job, or every column where there is no job yet.
+/// The numeric columns of a job, or all columns if there is no job yet.
 #[derive(Debug)]
 pub struct NumberColumns(Option<HashSet<String>>);
 

@@ -1,6 +1,5 @@
-//! Heart disease at four hospitals (UCI, Janosi et al. 1988) by the protocol of FLamby (du Terrail
-//! et al. 2022, "FLamby", section 3 and its `fed_heart_disease`): ten columns, rows without missing values,
-//! the published split.
+//! Heart disease at four hospitals (UCI, Janosi et al. 1988) prepared as in FLamby (du Terrail et al. 2022, "FLamby",
+//! section 3 and its `fed_heart_disease`): ten columns, rows without missing values, the published split.
 
 use std::path::Path;
 

@@ -89,8 +89,8 @@ fn detect(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
     title::header_below(lines, found, fixed).unwrap_or(found)
 }
 
-/// Repeats [`detect`] with each single row below the `found` header removed. If the result changes, returns its number
-/// of lines above the header.
+/// Removes the rows below the `found` header one at a time, and repeats [`detect`] without each. Returns the number of
+/// lines above the header in the first result that differs.
 fn detect_without_a_row(lines: &[&[u8]], found: (usize, u8), fixed: Option<u8>) -> Option<usize> {
     // A row ends with the line on which all of its quotation marks are closed.
     let mut is_in_text = false;

@@ -1,9 +1,9 @@
 //! The JSON lines reader: one object per line, whose keys are the columns.
 //!
-//! If a line lacks a column's key, that cell is missing. Even a column whose key occurs in no line is not an error,
-//! because a single record with that key would remove the error and so reveal its own presence. Nested keys are
-//! addressed with a dot (`visit.date`). An array reads as a missing cell. The array's JSON text is available through
-//! `Row::list`, which only jobs that train on conversations use.
+//! If a line lacks a column's key, that cell is missing. A key that occurs in no line causes no error either, because
+//! such an error would reveal whether any record has that key. Nested keys are addressed with a dot (`visit.date`). An
+//! array reads as a missing cell. The array's JSON text is available through `Row::list`, which only jobs that train on
+//! conversations use.
 
 mod texts;
 
@@ -99,8 +99,8 @@ impl<R: Read> JsonLines<R> {
         Self { source, columns, text, line: 0, by_columns: None }
     }
 
-    /// Forces the encoding that the file had at registration, if one is given. Otherwise the encoding is detected from
-    /// the first bytes, which would let the first row affect all others.
+    /// Forces the encoding that the file had at registration, if one is given. With `None`, the encoding is detected
+    /// from the first bytes, so the first row can affect how all others are read.
     #[must_use]
     pub fn fixed_encoding(mut self, encoding: Option<&'static encoding_rs::Encoding>) -> Self {
         encoding.into_iter().for_each(|encoding| self.source.get_mut().fix_encoding(encoding));

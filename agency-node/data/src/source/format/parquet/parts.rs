@@ -138,8 +138,8 @@ impl ParquetFolder {
     /// Lists the files. Unless the dataset is registered, also checks that they form one table.
     ///
     /// # Errors
-    /// [`DataError::Empty`] without a Parquet file, and [`DataError::Malformed`] if the check finds an invalid file, or
-    /// no column in common.
+    /// [`DataError::Empty`] if the folder has no Parquet file, and [`DataError::Malformed`] if the check finds an
+    /// invalid file, or no column in common.
     pub fn new(folder: &Path, options: &ReadOptions) -> Result<Self, DataError> {
         let mut found = FolderListing::default();
         list_parts(folder, &[], &mut found)?;
@@ -175,7 +175,7 @@ impl ParquetFolder {
         })
     }
 
-    /// Opens a file with the selected columns that it has, and returns which those are.
+    /// Opens a file for reading the selected columns. Also returns, for each of them, whether the file provides it.
     fn open_file(&self, part: &Part) -> Result<(ParquetTable, Vec<bool>), DataError> {
         let table = open_part(&part.path)?.in_zone(self.zone.clone());
         let (mut table, mut file_columns) =

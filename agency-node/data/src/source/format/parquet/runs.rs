@@ -1,7 +1,8 @@
 //! Decodes the indices of dictionary-encoded pages, which the Parquet library does not expose.
 //!
 //! Definition levels and indices use the RLE/bit-packing hybrid (Parquet's "Encodings", RLE = 3). This module never
-//! sees the dictionary values to which the indices refer. Pages with an unusual header are left to the library.
+//! sees the dictionary values to which the indices refer. The library handles all other pages, such as those with
+//! another encoding, repetition levels or an invalid bit width.
 
 use ::parquet::basic::Encoding;
 use ::parquet::column::page::Page;

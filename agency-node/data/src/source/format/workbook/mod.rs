@@ -32,7 +32,7 @@ pub(crate) struct WorkbookTable {
     pending: VecDeque<SheetRow>,
     /// Name and sheet column of each column that has a header cell.
     columns: Vec<(String, u32)>,
-    /// Sheet columns of the selected columns.
+    /// The position in the sheet of each selected column.
     selected: Vec<u32>,
     /// The number of rows above the header.
     rows_above_header: u32,

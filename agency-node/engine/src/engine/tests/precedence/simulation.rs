@@ -1,7 +1,7 @@
 //! A seeded simulation which tests that jobs competing for privacy budget do not deadlock. It uses the real node
-//! engines and the aggregator's job coordinators. Budgets, slots, the order of approvals and of frames, and restarts of
-//! nodes and of the aggregator are random. Approvals never time out, so each job must either certify a round or be
-//! refused because another job has spent the budget.
+//! engines and the aggregator's job coordinators. Budgets and slot counts are random, approvals and frames arrive in
+//! random order, and the nodes and the aggregator restart at random times. Approvals never time out, so each job must
+//! either certify a round or be refused because another job has spent the budget.
 //!
 //! `TRIBUTARY_TEST_SEEDS` sets the number of seeds.
 

@@ -9,7 +9,7 @@ use tributary_job::spec::is_printable;
 const TEMPLATE: &str = r#"title = ""
 description = ""
 keywords = []
-# period = ["2013-01-01", "2013-12-31"]   # the period that the records cover; only the first day if records are still added
+# period = ["2013-01-01", "2013-12-31"]   # the period that the records cover; omit the end if records are still being added
 # collected = ""                          # where the records come from, and how they were collected
 # changed = ""                            # how the records were processed after collection
 # limits = ""                             # what the records lack, and what they cannot be used for

@@ -1,4 +1,4 @@
-//! The checks of `doctor` that need the aggregator: certificate, connection, clock and pinned keys.
+//! The `doctor` checks that concern the federation: certificate, connection, clock and pinned keys.
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -74,7 +74,8 @@ impl Type {
             // The cast fails for numbers that would round to 0 or infinity, so `CASE` handles those. The two limits are
             // the exact magnitudes at which rounding to `f64` starts to give 0 or infinity.
             Self::Numeric => {
-                // Half of the smallest positive `f64`, 2^-1074, whose exact decimal form has 1074 places.
+                // The limit is half of 2^-1074, the smallest positive `f64`. Writing 2^-1074 exactly takes 1074 decimal
+                // places.
                 let underflow_limit = format!("{:.1074} * 0.5", f64::from_bits(1));
                 let overflow_limit =
                     format!("{:.0} + {:.0}", f64::MAX, (f64::MAX - f64::MAX.next_down()) / 2.0);

@@ -35,7 +35,7 @@ impl Model {
     }
 
     /// Replaces the model by the mean that `sum` encodes, calling [`Arithmetic::apply`] chunk by chunk. Returns the
-    /// largest absolute error.
+    /// largest deviation from the exact mean.
     ///
     /// # Errors
     /// If the model cannot be read, or is shorter than the sum.

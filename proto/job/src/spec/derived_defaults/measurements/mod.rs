@@ -32,9 +32,9 @@ const COMPETING_SHARE: f64 = 0.1;
 /// adds for discrete noise and for rounds that read only a sample of a very large table.
 const HELD_OUT_SHARE: f64 = 0.95;
 
-/// Cap on the epsilon from which the budget is computed. At this value, measurements are nearly exact, and the parts of
-/// delta that cover the noise sampler's error and the cryptographic advantage, which grow with exp(epsilon), are still
-/// negligible.
+/// Cap on the epsilon from which the budget is computed. At this value, measurements are nearly exact. Two parts of
+/// delta grow with exp(epsilon) but are still negligible here: one covers the noise sampler's error, the other an
+/// attacker's advantage against the cryptography.
 const MAX_EPSILON: f64 = 10.0;
 
 /// Minimum epsilon for derived defaults. Below it no model can learn, so the fixed defaults are kept and planning
