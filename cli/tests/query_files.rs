@@ -84,7 +84,7 @@ fn unreadable_row_is_an_error_and_is_never_skipped() {
             "t.csv",
             "x,town\n1,Bonn\n2\n".into(),
             sum_sql,
-            "line 3: the row has 1 cell(s), but the header has 2",
+            "line 3: the row has 1 cell, but the header has 2",
         ),
         ("t.tsv", "x\ttown\n1\t1\tBonn\n".into(), sum_sql, "row.names = FALSE"),
         ("t.jsonl", "{\"x\": 1}\n{\"x\": 2,}\n".into(), sum_sql, "line 2: not a JSON object"),

@@ -53,8 +53,8 @@ pub enum DataError {
     #[error("{0}")]
     Unsupported(String),
     /// A row has a different number of cells from the header.
-    #[error("{}the row has {found} cell(s), but the header has {expected}: remove notes and titles, and quote fields \
-        that contain the separator", line_prefix(*.line))]
+    #[error("{}the row has {found} {}, but the header has {expected}: remove notes and titles, and quote fields \
+        that contain the separator", line_prefix(*.line), if *.found == 1 { "cell" } else { "cells" })]
     Ragged {
         /// Line in the file, 1-based.
         line: u64,

@@ -97,7 +97,7 @@ fn rolled_back_node_spends_nothing_until_its_ledger_is_recovered() {
         copy.process().wait_for_log(STOPPED_RECONNECTING, SHORT_TIMEOUT);
         let log = copy.process().log();
         assert!(
-            !log.contains("connection was closed") && log.contains("unwanted copy permanently.")
+            !log.contains("connection was closed") && log.contains("unwanted copy permanently:")
         );
         copy.terminate();
     }

@@ -151,7 +151,7 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
 
     // The whole object store is lost.
     let aggregator = &mut federation.aggregator;
-    run(aggregator, "store adopt").refused(&["the database is in use"]);
+    run(aggregator, "store adopt").refused(&["still in service"]);
     aggregator.terminate();
     fs::remove_dir_all(aggregator.dir().join("objects")).unwrap();
     run(aggregator, "serve").refused(&["marker file is missing", "store adopt"]);

@@ -54,7 +54,7 @@ fn move_state(aggregator: &mut Aggregator, settings: &str, between: impl Fn(&Agg
     let file = aggregator.dir().with_file_name("new.toml");
     fs::write(&file, settings).unwrap();
     let file = file.to_str().unwrap();
-    aggregator.call(&["store", "copy", "--to", file]).refused(&["the database is in use"]);
+    aggregator.call(&["store", "copy", "--to", file]).refused(&["still in service"]);
     for line in guide_code_blocks("sh")[0].replace("/etc/tributary/new.toml", file).lines() {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["sudo", "systemctl", "stop", _] => assert_eq!(aggregator.terminate(), Some(0)),

@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn read_errors_name_the_file_and_line() {
         for (text, expected) in [
-            ("a,b\n1,2\n1\n", "line 3: the row has 1 cell(s), but the header has 2"),
+            ("a,b\n1,2\n1\n", "line 3: the row has 1 cell, but the header has 2"),
             ("", "the table is empty"),
         ] {
             let error = copy_as_csv(text).unwrap_err().to_string();

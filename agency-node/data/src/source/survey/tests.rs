@@ -61,7 +61,7 @@ fn weak_or_contradictory_evidence_requires_a_setting() {
         (&[("3/4/2020", 1)], "ambiguous Date"),
         (&[("3/1/2024", 4000), ("3/15/2024", 1)], "ambiguous Date"),
         (&[("13/1/2020", 9), ("1/13/2020", 9)], "ambiguous Date"),
-        (&[("f", 4000), ("t", 1)], "ambiguous Truth"),
+        (&[("f", 4000), ("t", 1)], "ambiguous BooleanLetters"),
         (&[("250.0", 94), ("V17", 5)], "ambiguous Type"),
         (&[("10-MAR-24", 1), ("1-APR-24", 2000)], "ambiguous FirstYear"),
     ] {

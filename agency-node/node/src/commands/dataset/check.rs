@@ -257,7 +257,7 @@ mod tests {
         for (text, expected_parts) in [
             ("x,y\n1,0\nlots,1\n", ["line 3", "\"x\""]),
             ("x,y\n1,0\n2,maybe\n", ["line 3", "\"y\""]),
-            ("x,y\n1,0\n2\n", ["line 3", "1 cells"]),
+            ("x,y\n1,0\n2\n", ["line 3", "1 cell,"]),
             ("z,y\n1,0\n", ["no column", "\"x\""]),
         ] {
             let error = verdict(text).unwrap_err();
