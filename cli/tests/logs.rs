@@ -1,4 +1,5 @@
-//! Filters in `SIMULATE_LOG` select the simulator's log lines by targets that do not depend on the layout of its crates.
+//! Tests that `SIMULATE_LOG` filters from earlier releases still work: the simulator's `tracing` targets keep their
+//! names when code moves between crates.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

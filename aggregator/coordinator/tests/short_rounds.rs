@@ -29,7 +29,7 @@ fn a_short_round_takes_six_round_trips_and_one_durable_write() {
 }
 
 #[test]
-fn attempt_number_persisted_with_a_certificate_is_not_reused() {
+fn restart_after_a_certificate_skips_the_next_rounds_already_begun_attempt() {
     let mut federation = Federation::new();
     federation.connect_all();
     federation.run_to_round(1);

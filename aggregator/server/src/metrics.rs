@@ -59,8 +59,8 @@ pub struct Metrics {
     certified: Counter,
     failed: Counter,
     jobs: Family<Label, Counter>,
-    // Queries are measured separately: their identifiers would create unbounded series, and they take seconds where
-    // training takes hours.
+    // Queries are measured separately: their identifiers would create unbounded series, and a query takes seconds,
+    // whereas training takes hours.
     queries_ended: Family<Label, Counter>,
     query_seconds: Histogram,
     round_seconds: Histogram,

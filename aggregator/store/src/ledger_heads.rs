@@ -54,8 +54,9 @@ impl Store {
         })
     }
 
-    /// Records since when (Unix seconds) a node has refused to connect because its ledger is an outdated copy, such as
-    /// one from a backup. The time is stored in `away_since`. Passing `None` clears it, as does the next reported head.
+    /// Records the time (Unix seconds) at which a node began refusing to connect because its ledger is an outdated
+    /// copy, such as one from a backup. The time is stored in `away_since`. Passing `None` clears it, as does the next
+    /// reported head.
     pub async fn set_ledger_outdated(
         &self,
         agency: &str,

@@ -30,8 +30,8 @@ impl Spent {
         Self { rdp: self.rdp.max(other.rdp), gaussian: self.gaussian.max(other.gaussian) }
     }
 
-    /// Returns an upper bound on the increase since an earlier amount of the same account. A difference in only the
-    /// last bits, which depend on summation order, counts as zero.
+    /// Returns an upper bound on the increase since an earlier amount of the same account. A difference within
+    /// floating-point error counts as zero, because the order of summation alone can cause it.
     #[must_use]
     pub fn since(self, earlier: Self) -> Self {
         let increase = |now: f64, then: f64| {

@@ -1,5 +1,5 @@
-//! The mechanism that a round applies to an agency's sum, with or without noise. One enum keeps the two cases distinct.
-//! With noise, every number is read from the [`Release`], so it cannot differ from the accounted value.
+//! The mechanism that a round applies to an agency's sum, with or without noise. With noise, the encoding's parameters
+//! are read from the [`Release`], so they always equal those that the privacy accountant used.
 
 use serde::{Serialize, Serializer};
 
@@ -82,9 +82,10 @@ impl Encoding {
     /// units in a node's batch (1 to 2^26).
     ///
     /// The scale is `RESOLUTION * sqrt(dimension) / clip_norm`, as in a private release. With `finest`, it is instead
-    /// the largest scale at which the sum of all units fits into 32 bits. That suits sums that need high precision
-    /// because their differences are used, and counts, which clamping would falsify. The clamp is the largest value
-    /// that a batch can reach, or the largest with `cohort * clamp < 2^31` if that is smaller.
+    /// the largest scale at which the sum of all units fits into 32 bits. That suits counts, which clamping would
+    /// falsify, and the sums for a variance, which is a small difference of large numbers and so needs high precision.
+    /// The clamp is the largest value that a batch can reach, or the largest with `cohort * clamp < 2^31` if that is
+    /// smaller.
     ///
     /// # Errors
     /// If a parameter is outside its domain.

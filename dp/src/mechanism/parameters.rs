@@ -109,11 +109,11 @@ impl ReleaseParameters {
         }
     }
 
-    /// Returns the ratio r of the count's sensitivity to the gradient's: a unit moves the count by at most r times its
-    /// bound for the rest of the vector. With the sum's noise z D per coordinate the count has the standard deviation
-    /// `z sqrt(1 + r^2) / (2 r)` units, hence `r^2 = z^2 / (4 sigma_b^2 - z^2)`, which is the split of Andrew et al.
-    /// 2021, "Differentially private learning with adaptive clipping", theorem 1. Here `sigma_b` is `count_noise` and D
-    /// the sensitivity. Returns 0 without adaptive clipping.
+    /// Returns the ratio r of the count's sensitivity to the gradient's: a unit moves the count's coordinate by at most
+    /// r times the L2 bound on its other coordinates. With the sum's noise z D per coordinate the count has the
+    /// standard deviation `z sqrt(1 + r^2) / (2 r)` units, hence `r^2 = z^2 / (4 sigma_b^2 - z^2)`, which is the split
+    /// of Andrew et al. 2021, "Differentially private learning with adaptive clipping", theorem 1. Here `sigma_b` is
+    /// `count_noise` and D the sensitivity. Returns 0 without adaptive clipping.
     ///
     /// # Errors
     /// If the count would take more than half of the privacy cost: `sigma_b < z / sqrt(2)`.
@@ -135,9 +135,9 @@ impl ReleaseParameters {
     /// The plain-sum bound grows with the square of `max_units_per_node`: 2 % at ten million, 55 % at fifty million.
     /// For wide encoding, the job's plan caps `max_units_per_node` at 2^20, even if the table is larger. Compact
     /// encoding needs the uncapped number of units to size its clamp, so its sensitivity includes the plain-sum bound
-    /// for that number, although nodes add up partial sums, whose smaller error `float_error` already covers. Dropping
-    /// the plain-sum bound would change the release for every party without benefit: sums over samples of such large
-    /// tables fill nearly all 32 bits of a lane, so wide encoding does equally well.
+    /// for that number. This is conservative: nodes add up partial sums, and `float_error` already covers the smaller
+    /// error of that method. Dropping the plain-sum bound would change the release for every party without benefit:
+    /// sums over samples of such large tables fill nearly all 32 bits of a lane, so wide encoding does equally well.
     ///
     /// # Errors
     /// If `max_units_per_node` is outside its domain.

@@ -94,7 +94,8 @@ impl Claims {
     fn from_job(format: u32, job: &JobPrivacy, unit: Unit) -> Result<Self, DpError> {
         let wording = legacy::wording_for_format(format);
         let charged = job.epsilon()?;
-        // `room` is a magnitude that each coordinate must hold without clamping. It can coarsen the fixed-point scale.
+        // If `room` is set, the fixed-point scale is coarsened as needed so that values of that magnitude are not
+        // clamped.
         let has_room = job.releases().any(|planned| planned.release.parameters.room.is_some());
         let adversaries = Adversary::for_format(format)
             .into_iter()

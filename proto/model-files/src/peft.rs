@@ -189,7 +189,7 @@ mod tests {
         assert_eq!(metadata[KEY_JOB], "ab12");
     }
 
-    /// A model file that has PEFT's weights file name is not overwritten by the extracted adapters.
+    /// If the model file is itself named `adapter_model.safetensors`, the extracted adapters do not overwrite it.
     #[test]
     fn export_does_not_overwrite_the_model_file() {
         let folder = tempfile::tempdir().unwrap();

@@ -2,7 +2,7 @@
 //! out-of-order calls by the code that drives a node's state machine. A *turn* asks one node to start or resume its
 //! upload. A node releases only one vector, and only after the privacy budget charge.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
 
 use crate::common;
 
@@ -28,7 +28,7 @@ fn node_rejects_a_grant_with_too_few_or_uncommitted_nodes() {
         let ServerMessage::UploadGrant(grant) = message else { unreachable!() };
         vec![UploadGrant { granted: NodeSet::full(5), ..grant }.signed_by(aggregator).into()]
     });
-    assert_refused(&outcome, "includes nodes (4) outside the previous phase's set");
+    assert_refused(&outcome, "includes nodes (by index: 4) outside the previous phase's set");
 }
 
 /// If the aggregator ignores a complaint, the node rejects the grant that includes the accused dealer (the sender of
@@ -59,7 +59,7 @@ fn node_rejects_a_grant_that_includes_an_accused_dealer() {
     );
     assert_refused(
         &outcome,
-        "sent a set of granted nodes that includes nodes (2) outside the previous phase's set",
+        "sent a set of granted nodes that includes nodes (by index: 2) outside the previous phase's set",
     );
     assert!(!outcome.charged.contains_key(&VICTIM));
 }

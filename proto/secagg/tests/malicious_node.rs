@@ -3,7 +3,7 @@
 //! and invalid uploads in `malicious_upload.rs`. The last argument of `assert_cheater_evicted` states whether the
 //! cheating node's vector is still in the sum.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
 
 use crate::common;
 

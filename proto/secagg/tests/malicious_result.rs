@@ -1,7 +1,7 @@
 //! A malicious aggregator at the end of a round: wrong sums, different sums for
 //! different nodes, and invalid certificates.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
 
 use crate::common;
 

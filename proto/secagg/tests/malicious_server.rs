@@ -2,7 +2,7 @@
 //! their senders (*dealers*). The nodes reject every attack and identify the offender before any privacy budget is
 //! charged.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
 
 use crate::common;
 

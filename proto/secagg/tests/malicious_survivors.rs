@@ -2,7 +2,7 @@
 //! over too few nodes, and to forge the quorum on the survivor manifest. A *tag* is a pairwise MAC that accompanies a
 //! signature on the manifest.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
 
 use crate::common;
 
@@ -48,7 +48,7 @@ fn node_rejects_survivors_outside_the_granted_set() {
         manifest.roots.push(Digest::ZERO);
         vec![manifest.signed_by(aggregator).into()]
     });
-    assert_refused(&outcome, "includes nodes (4) outside the previous phase's set");
+    assert_refused(&outcome, "includes nodes (by index: 4) outside the previous phase's set");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! tests upload scheduling. A node set is *openable* if it contains enough share holders to reconstruct the seeds of
 //! each of its members.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
 
 use crate::common;
 

@@ -23,7 +23,7 @@ use tributary_federation::error::{SimulationError, make_folder, replace_file, to
 use tributary_federation::parallel;
 use tributary_federation::rounds::{self, SavedRounds, Setup};
 
-/// Folder of results that were displaced by others of the same name.
+/// The folder in which a result is archived when a result with the same name and a different key replaces it.
 const ARCHIVE_FOLDER: &str = "earlier";
 
 /// Extension of the folder with a cell's saved rounds.

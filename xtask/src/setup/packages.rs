@@ -5,7 +5,7 @@
 
 use tributary_flights::packages::{Kind, Package};
 
-/// PyTorch 2.13.0: the headers and the CPU libraries are taken out of it.
+/// The PyTorch 2.13.0 wheel, from which the headers and the CPU libraries are extracted.
 pub const TORCH: Package = Package {
     name: "torch",
     version: "2.13.0",

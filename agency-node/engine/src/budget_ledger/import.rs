@@ -87,8 +87,8 @@ impl BudgetLedger {
                 account.studies_since(prefix_account, absorbed_length > common_prefix_length);
             for name in self.corresponding_accounts(dataset, &other_ledger)? {
                 let local_account = self.account(&name).ok_or_else(|| unknown_dataset(&name))?;
-                // Renyi divergence grows with the order, so a cost at a lower order is no bound at this account's
-                // order.
+                // Renyi divergence grows with the order, so a cost at a lower order does not bound the cost at this
+                // account's order.
                 if account.limit.order < local_account.limit.order
                     || !account.limit.unit.covers(local_account.limit.unit)
                 {
@@ -126,8 +126,8 @@ impl BudgetLedger {
         entries.into_iter().map(|entry| self.write(entry, timestamp, identity)).collect()
     }
 
-    /// Returns this ledger's accounts for all datasets that share one account in the other ledger, since they may all
-    /// contain the same people.
+    /// Returns this ledger's accounts for `dataset` and for every dataset that shares its account in the other ledger,
+    /// because those datasets may contain the same people.
     fn corresponding_accounts(
         &self,
         dataset: &str,

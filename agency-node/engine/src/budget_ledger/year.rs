@@ -1,4 +1,5 @@
-//! An account's spending over the last year. A yearly limit on it applies in addition to the account's permanent limit.
+//! A budget account's spending over the last year. The yearly limit applies in addition to the account's permanent
+//! limit.
 //!
 //! The account's privacy filter, which adds up costs and compares the sum with a limit, is also applied to the charges
 //! of the last 365 days plus all open reservations. Earlier releases are bounded only by the account's limit. The
@@ -46,8 +47,9 @@ impl Charge {
 
 impl BudgetAccount {
     /// Returns the charges of the 365 days up to `now` plus all open reservations. If `now` is `None`, all charges
-    /// count. In Gaussian differential privacy a job with any charge in that period counts with all its releases,
-    /// because its first release carries a one-time charge and the later ones alone would understate the cost.
+    /// count. Under Gaussian differential privacy, a job's whole cost counts if any of its charges falls in that
+    /// period. The job pays a fixed part of its cost (`Price::first`) with its first release, so counting only later
+    /// releases would understate the cost.
     pub(super) fn committed_in_last_year(&self, now: Option<OffsetDateTime>) -> Spent {
         self.spent_in_last_year(now, true)
     }

@@ -50,7 +50,7 @@ pub enum LedgerHeadError {
     #[error(
         "entry {} of the budget ledger is not the one that {path} names ({}): this is another ledger, or it was \
          rewritten. Nothing will be released until the right {database} and {path} are restored together. If the \
-         right head file is lost and the ledger is known to be the newest, move the present file away and accept the \
+         right head file is lost and the ledger is known to be the newest, move the existing head file away and accept the \
          ledger with `agency-node budget recover --accept-head LENGTH:HASH`",
         head.length.saturating_sub(1),
         head.hash,

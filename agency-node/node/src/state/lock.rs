@@ -17,7 +17,7 @@ const LEDGER_LOCK_FILE: &str = "book.lock";
 /// The description of a holder that has not written its name into the lock file.
 const UNKNOWN_HOLDER: &str = "another process";
 
-/// Number of tries to take the lock. One try is not enough, because a process that only asks for the lock's holder also
+/// Number of attempts to take the lock. One is not enough, because a process that only checks who holds the lock also
 /// takes the lock briefly.
 const TRIES: u32 = 11;
 

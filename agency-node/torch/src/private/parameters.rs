@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn initial_values_depend_on_seed_and_place_and_fill_their_range() {
+    fn initial_values_are_uniform_and_depend_on_seed_and_parameter_index() {
         let initial_values = |seed| {
             let mut p = Parameters::new(Kind::Float, seed);
             p.add("a", &[1000], Init::Uniform(0.5)).unwrap();

@@ -145,7 +145,7 @@ impl Case {
         self.outputs.max(1)
     }
 
-    /// The bits of one row's prediction.
+    /// Returns one row's predicted values as `f32` bit patterns, for exact comparison.
     pub(super) fn predicted_bits(&mut self, records: &Records, row: usize) -> Vec<u32> {
         let outputs = self.prediction_width();
         let predicted = self.predict(records);

@@ -86,7 +86,7 @@ impl Batches for ShuffledBatches<'_> {
     }
 }
 
-/// Overwrites the buffers with features and labels of some records.
+/// Overwrites the buffers with the features and labels of `records`.
 pub(super) fn gather(
     sources: &[Source<'_>],
     norm: &Normalisation,

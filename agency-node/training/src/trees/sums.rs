@@ -18,8 +18,8 @@ use crate::trainer::ClippedSum;
 /// units cannot overflow.
 pub(super) const FIXED_POINT_SCALE: f64 = (1u64 << 28) as f64;
 
-/// A unit's maximum contribution to one value of the sum. A unit has at most 256 records, so each of them can
-/// contribute 1.
+/// A unit's maximum contribution to one value of the sum. This allows a contribution of 1 from each of a unit's at most
+/// 256 records.
 const MAX_CONTRIBUTION: f64 = 256.0;
 
 /// The candidate trees and settings of one round's sum.

@@ -39,8 +39,8 @@ impl Settings {
         toml::from_str(&text).with_context(|| format!("{}", file.display()))
     }
 
-    /// Returns the message, with its remedy, for an expired or revoked certificate. For an identity from a token, the
-    /// remedy continues the advice in `error`.
+    /// Returns the message, with its remedy, for an expired or revoked certificate. For an identity that was created
+    /// with a token, the message is `error` followed by the command to run next.
     pub fn reconnect_advice(&self, folder: &Path, error: &TransportError) -> String {
         let Some(portal) = &self.portal else {
             return format!(

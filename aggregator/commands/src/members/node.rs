@@ -15,10 +15,10 @@ use crate::target::TargetArgs;
 pub enum Enrol {
     /// Print a one-time token that enrols one agency. The token is the last line of the output.
     Token {
-        /// The agency's name: 1 to 63 of a-z, 0-9 and -.
+        /// The agency's name: 1 to 63 lower-case letters (a-z), digits or hyphens.
         #[arg(long)]
         agency: String,
-        /// How long the token may be used, at least 1.
+        /// Number of hours for which the token is valid (at least 1).
         #[arg(long, default_value_t = 72, value_name = "HOURS")]
         valid_hours: u32,
     },

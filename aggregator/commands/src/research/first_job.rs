@@ -66,8 +66,8 @@ pub struct TuningOptions {
     /// hub, or a folder.
     #[arg(long, value_name = "MODEL", conflicts_with_all = ["duration", "positive", "kind", "exposure", "ignore", "family"])]
     pub base: Option<String>,
-    /// With --base, the prompt to which the target column holds the answers. A column name in braces is replaced by the
-    /// record's value, as in "Summarize: {report}".
+    /// With --base, the prompt for each record; the target column holds the answer. A column name in braces is replaced
+    /// by the record's value, as in "Summarize: {report}".
     #[arg(long, value_name = "TEXT", requires = "base")]
     pub prompt: Option<String>,
     /// With --base, read the target column as conversations (lists of messages) [default: on if the target column is

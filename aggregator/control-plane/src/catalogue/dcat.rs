@@ -1,4 +1,4 @@
-//! The catalogue in DCAT-US 3.0, the vocabulary in which agencies of the United States list their data, as JSON.
+//! Exports the catalogue as JSON in DCAT-US 3.0, the metadata standard for the datasets of United States agencies.
 //!
 //! Each dataset of an agency is a `Dataset` of its own. Access restrictions are part of its `Distribution`, in the
 //! National Archives' vocabulary. Datasets without a dataset card are left out, because DCAT-US requires a contact and

@@ -1,4 +1,5 @@
-//! Tests of catalogue search, display and export with sample cards.
+//! Tests of catalogue search, display and export with sample cards. In the expected output, `min` is the unit of the
+//! column `dep_delay`: minutes.
 
 use serde_json::Value;
 use tributary_secagg::Identity;

@@ -298,7 +298,7 @@ impl PreparedQuery {
         Ok(self)
     }
 
-    /// Returns the same analysis with the least noise at which it costs at most this epsilon.
+    /// Returns the same analysis with the smallest noise multiplier that keeps its privacy cost within `epsilon`.
     fn calibrated_for(mut self, epsilon: f64) -> anyhow::Result<Self> {
         let connected = self.connected_agencies();
         self.query.noise_multiplier =
@@ -378,7 +378,7 @@ impl PrivacyUnit {
         if persons && !has_person_column {
             bail!(
                 "{dataset}: these agencies protect persons and not single rows. Name the column with the person \
-                 identifier (--person COLUMN): it must be the column in their policies; ask their dataset cards' contacts"
+                 identifier (--person COLUMN): it must match `person_columns` in their policies; ask the contacts on their dataset cards"
             );
         }
         Ok(if has_person_column { Self::Persons } else { Self::Rows })

@@ -176,7 +176,7 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
     all
 }
 
-/// Studies about which some agency has yet to decide.
+/// Returns the items for studies that await an agency's decision.
 pub fn pending_studies(overview: &Overview) -> Vec<Item> {
     let pending_item = |status: &StudyStatus| {
         let agency_names = agencies_in_states(status, &UNDECIDED)?;
@@ -186,7 +186,7 @@ pub fn pending_studies(overview: &Overview) -> Vec<Item> {
     overview.studies.iter().filter(|status| !status.is_over).filter_map(pending_item).collect()
 }
 
-/// Projects that agencies have yet to decide about.
+/// Returns the items for projects that await an agency's decision.
 pub fn pending_projects(overview: &Overview) -> Vec<Item> {
     let pending_item = |status: &ProjectStatus| {
         let all = status.charters.iter().flat_map(|charter| &charter.agencies);

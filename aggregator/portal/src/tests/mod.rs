@@ -288,6 +288,7 @@ async fn job_and_model_pages_show_their_status() {
         ["waits", "runs", "over"].map(|id| list.find(&format!("/jobs/{id}\"")).unwrap());
     assert!(positions.is_sorted(), "the newest first: {list}");
     // The list shows the day, dataset and query, and the search filters by words, dataset, state and submitter.
+    // `after=100` skips the first 100 matching jobs.
     let query_link = format!("/jobs/{}\"", site.answered_query);
     for part in ["1970-01-01 00:00", ">flights</span>", "Of all rows: ", &query_link] {
         assert!(list.contains(part), "{part}: {list}");

@@ -1,10 +1,10 @@
 //! Source statements, in which agencies declare their dataset when they accept a job.
 //!
-//! Statements are stored in the next database transaction that the job commits anyway, which precedes the job's next
-//! round. The statement of every agency that contributes to a round is therefore stored without delaying a round. An
-//! invalid statement is dropped with a warning. Without a valid statement, an agency's acceptance counts only if the
-//! manifest's version is older than `Version::WITH_STUDY`. From that version on a job may name a study, and verifying a
-//! job that names a study requires a statement from every participant.
+//! Statements are added to the job's next database transaction, which commits before the next round. The statement of
+//! every agency that contributes to a round is therefore stored without delaying a round. An invalid statement is
+//! dropped with a warning. Without a valid statement, an agency's acceptance counts only if the manifest's version is
+//! older than `Version::WITH_STUDY`. From that version on a job may name a study, and verifying a job that names a
+//! study requires a statement from every participant.
 
 use std::collections::BTreeMap;
 

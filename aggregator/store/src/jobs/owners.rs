@@ -124,7 +124,7 @@ impl Store {
         tx.commit().await.map(|()| term)
     }
 
-    /// Gives up the ownership of a job, unless its fencing token is no longer `term`.
+    /// Gives up the ownership of a job if its fencing token is still `term`.
     pub async fn release_job(&self, job: &str, term: i64) -> Result<(), StoreError> {
         let update = "UPDATE job SET owner = NULL, term = term + 1 WHERE id = $1 AND term = $2";
         self.execute_without_write_lock(query(update).bind(job).bind(term)).await.map(drop)

@@ -14,7 +14,8 @@ use crate::sql::{Pool, query, query_as, query_scalar};
 /// The federation, by public key, whose state a database may hold.
 #[derive(Clone, Copy)]
 pub(super) enum ExpectedFederation<'a> {
-    /// Any federation, because an SQLite file belongs to its data directory.
+    /// The federation is not checked. This is used for an SQLite file, which is stored in the federation's own data
+    /// directory.
     Any,
     /// The database must hold the state of this federation.
     Own(&'a [u8; 32]),

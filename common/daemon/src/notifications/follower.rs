@@ -305,8 +305,8 @@ impl<S: Source> DeliveryTask<S> {
         Ok(())
     }
 
-    /// Returns the last notification for the target among the first `length` entries. It may have served as a probe
-    /// before.
+    /// Returns the target's newest notification between the cursor and entry `length`, searching back at most
+    /// `MAX_BATCHES * BATCH` entries. It may have served as a probe before.
     async fn newest_notice(&self, length: u64) -> anyhow::Result<Option<Notification>> {
         let mut end = length;
         for _ in 0..MAX_BATCHES {

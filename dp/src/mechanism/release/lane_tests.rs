@@ -42,8 +42,8 @@ fn privacy_is_independent_of_clamp_and_lane_width() {
     assert_eq!(narrow.rdp().unwrap(), wide.rdp().unwrap());
 }
 
-/// With `apart`, each coordinate belongs to one of the thousand nodes. That node may add as much to the coordinate as
-/// all nodes together may add to one coordinate without `apart`.
+/// With `apart`, each coordinate belongs to one of the thousand nodes. That node can use the lane's whole range, which
+/// all nodes otherwise share.
 #[test]
 fn a_node_may_fill_the_lanes_of_its_own_coordinates() {
     let release = |apart| {

@@ -1,5 +1,5 @@
-//! The cells in which one column is counted: the first round uses a grid built from public knowledge, whose cells with
-//! many rows are then split.
+//! The cells in which one column is counted: the first round uses a grid built from public knowledge, and cells that
+//! hold many rows are then split.
 //!
 //! Edges are round decimal numbers, because real values cluster at round numbers, and researchers use them as group
 //! boundaries.

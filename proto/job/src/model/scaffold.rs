@@ -109,7 +109,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn scaffold_keeps_the_vector_length_and_binds_the_step_count() {
+    fn scaffold_keeps_the_vector_length_and_adds_the_step_count_to_the_hash() {
         let with_scaffold = plan(&job());
         let without_scaffold = job().replace("scaffold = true\n", "");
         let without_scaffold = plan(&without_scaffold);

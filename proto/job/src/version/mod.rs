@@ -208,8 +208,8 @@ impl Version {
         self >= Self::WITH_HEADROOM
     }
 
-    /// Whether a query's sensitivity is bounded jointly over its tables. Up to version 9, the per-table bounds were
-    /// added.
+    /// Whether a query's sensitivity is bounded jointly over all tables of sums (`Tally`) that the query computes. Up
+    /// to version 9, the per-table bounds were added.
     #[must_use]
     pub fn has_tight_query_sensitivity(self) -> bool {
         self >= Self::WITH_DATES
@@ -222,8 +222,8 @@ impl Version {
         self >= Self::WITH_DATES
     }
 
-    /// Returns the privacy accountant. Versions up to 10 use only the Renyi divergence, which needs a tenth more noise
-    /// for the same guarantee.
+    /// Returns the privacy accountant. Versions up to 10 use only the Renyi divergence, which needs about 10 % more
+    /// noise for the same guarantee.
     #[must_use]
     pub fn accountant(self) -> Accountant {
         if self >= Self::WITH_LOSS_ACCOUNTANT { Accountant::Losses } else { Accountant::Renyi }
@@ -237,8 +237,9 @@ impl Version {
         self >= Self::TWELVE
     }
 
-    /// Whether held-out records cannot affect any bit of training sums, nor training records any bit of evaluations. Up
-    /// to version 10, such an effect was possible through the order of equal records.
+    /// Whether training sums are independent, bit for bit, of the held-out records, and the sums that evaluate a given
+    /// model are independent of the training records. Up to version 10, one part could affect the other through the
+    /// order of equal records.
     #[must_use]
     pub fn isolates_holdout(self) -> bool {
         self >= Self::WITH_LOSS_ACCOUNTANT

@@ -97,8 +97,9 @@ pub(super) static ALL: [Feature; 13] = [
 ];
 
 /// Returns whether a private job splits its privacy units into held-out and training parts. Such a job has a lower
-/// privacy cost under version 12, but also runs on older software. If the privacy unit is a whole agency, each agency
-/// contributes to every sum, so there is no split.
+/// privacy cost under version 12, but does not require it: with older software it runs under an earlier version,
+/// without that saving. If the privacy unit is a whole agency, each agency contributes to every sum, so there is no
+/// split.
 pub(crate) fn has_holdout_split(spec: &JobSpec) -> bool {
     spec.privacy.mode.is_private() && spec.evaluation.is_some() && spec.unit() != Unit::Silo
 }

@@ -31,7 +31,7 @@ pub struct Lineage {
     pub description: String,
     /// Whether the job is a query, which has an answer instead of a model.
     pub is_question: bool,
-    /// Whether the job forbids naming its agencies. If so, a release merges their datasets into one entry.
+    /// Whether the job forbids naming its agencies. If so, a signed model release merges their datasets into one entry.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_agencies: bool,
     /// Number of certified rounds that contributed to the released parameters.

@@ -1,8 +1,9 @@
 //! Exports boosted trees in XGBoost's JSON format, for `xgboost.Booster(model_file = "xgboost.json")` and compatible
 //! readers.
 //!
-//! Each oblivious tree (one split per level) is expanded into an ordinary tree. The columns are the job's, with
-//! unscaled numbers. Categories are stored by name in the job's order, so data frames need no recoding.
+//! Each oblivious tree (one split per level) is expanded into an ordinary tree. The exported model takes the job's
+//! feature columns, with numeric values in their original units. Categories are stored by name in the job's order, so
+//! data frames need no recoding.
 
 mod categories;
 mod column;

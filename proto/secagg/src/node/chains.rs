@@ -133,7 +133,7 @@ impl NodeEpoch {
     /// Reads what [`Self::to_secret_bytes`] wrote.
     ///
     /// # Errors
-    /// [`Fault::Misuse`] if the bytes are damaged or of another roster.
+    /// [`Fault::Misuse`] if the bytes are damaged or belong to another roster.
     pub fn from_secret_bytes(roster: &Roster, bytes: &[u8]) -> Result<Self, Fault> {
         let damaged = |_| Fault::misuse("the stored epoch is damaged; begin a new epoch");
         let epoch = Self::read(&mut Reader::new(bytes), roster).map_err(damaged)?;

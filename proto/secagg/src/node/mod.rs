@@ -91,7 +91,7 @@ impl Attempt {
         let thresholds = &self.config.roster.thresholds;
         if !set.is_subset(outer) {
             return refuse(format!(
-                "includes nodes ({}) outside the previous phase's set",
+                "includes nodes (by index: {}) outside the previous phase's set",
                 set.difference(outer)
             ));
         }

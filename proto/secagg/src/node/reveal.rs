@@ -17,7 +17,8 @@ use crate::messages::{
 };
 use crate::secret::AckKey;
 
-/// The state of a node that has signed the survivor manifest.
+/// The state of a node that has signed the survivor manifest. `granted` holds the nodes that were permitted to upload
+/// (P2 in `PROTOCOL.md`).
 pub(super) struct Acknowledged {
     pub(super) granted: NodeSet,
     pub(super) survivors: NodeSet,

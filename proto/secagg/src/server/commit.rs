@@ -157,8 +157,8 @@ impl Phase for Training {
     }
 
     fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
-        // Do not abort yet, even if too few nodes remain because complaining nodes have stopped. The outstanding nodes
-        // may also complain, which identifies the dealer of the bad shares.
+        // Do not abort yet, even if too few nodes remain because complaining nodes have stopped. The nodes that have
+        // not replied yet may also complain, which would identify the dealer of the bad shares.
         if !self.complaints.is_empty() && !self.awaited(core).is_empty() {
             return None;
         }

@@ -3,7 +3,7 @@
 //! This binary's allocator scans every freed block for the patterns that a test watches, such as distinctive vector
 //! elements or chain keys (the current keys of the pairwise key ratchets). It sees only the heap, not the stack or
 //! registers.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
 
 #[path = "../common/mod.rs"]
 mod common;
@@ -255,7 +255,7 @@ impl<T: Debug> Probe<T> {
 
 /// The states of epoch setup do not implement `Debug`. If one of them ever does, it must be added to the test above.
 #[test]
-fn states_of_the_set_up_cannot_be_printed() {
+fn epoch_setup_states_do_not_implement_debug() {
     assert!(!Probe::<NodeEpochHello>(PhantomData).prints());
     assert!(!Probe::<NodeEpochPeers>(PhantomData).prints());
     assert!(!Probe::<NodeEpochKem>(PhantomData).prints());

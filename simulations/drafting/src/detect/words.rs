@@ -9,8 +9,8 @@ use super::leaks::sorted_runs;
 use super::sentinels::count_of_rows;
 use crate::profile::columns::{Column, Value};
 
-/// Up to this many distinct numbers, a column that also has common words (as defined at `is_mostly_numeric`) is
-/// categorical, like the tumour stages 1, 2, 3 and 4a.
+/// A column is categorical if it has at most this many distinct numbers and also has a common word (see
+/// `is_mostly_numeric`), like the tumour stages 1, 2, 3 and 4a.
 pub(crate) const FEW_NUMBERS: usize = 20;
 
 /// A column with more than `FEW_NUMBERS` distinct numbers and at most this many distinct words is numeric, however many

@@ -51,7 +51,7 @@ pub(super) fn load_any(
     found
 }
 
-/// Reads a table as the test table of a run is read, but without dropping a row.
+/// Reads a table in the same way as a run's test table, but keeps every row.
 fn load(
     (path, extras): (&Path, RetainedColumns<'_>),
     format: &TableFormat,

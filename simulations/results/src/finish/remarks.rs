@@ -10,7 +10,7 @@ use tributary_model_files::card::calibration;
 use crate::summary::Summary;
 use crate::summary::trend::{Convergence, Gain};
 
-/// All remarks on a run with this summary, warnings about calibration first. `defaults` is from [`default_training`].
+/// Returns all remarks on a run, starting with calibration warnings. `defaults` is from [`default_training`].
 pub(super) fn remarks(
     replayed: &Replay,
     summary: &Summary,

@@ -65,8 +65,8 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
         verdict.record_check("released", format!("{at} {text}"));
     }
     if !checked.same_documents_version {
-        let text = "another software version wrote the provenance documents: which model, job and datasets they name \
-            was checked, but their other contents were NOT. Verify them with the software version that wrote them";
+        let text = "another software version wrote the provenance documents: the model, job and datasets they name \
+            were checked, but their other contents were NOT. Verify them with the software version that wrote them";
         verdict.record_check("format", text.to_owned());
     }
     // Free the model, which may take gigabytes, before replaying the evidence.

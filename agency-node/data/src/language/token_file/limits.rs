@@ -22,8 +22,8 @@ pub(super) fn check(file: &[u8]) -> Result<(), String> {
         );
     }
     let parts = ["normalizer", "pre_tokenizer"].iter().filter_map(|part| file.get(part));
-    // Allow only one SentencePiece table: `growth` does not count a table's expansion up to that of Unicode
-    // normalisation, and this uncounted factor would multiply across chained tables.
+    // Allow only one SentencePiece table. `growth` ignores a factor of up to `MAX_UNICODE_REPLACEMENT_BYTES` per table,
+    // and with chained tables these factors would multiply.
     if parts.clone().map(count_precompiled_tables).sum::<usize>() > 1 {
         return Err(
             "has more than one normalisation table (Precompiled); the limit is one".to_owned()

@@ -36,8 +36,8 @@ pub struct Findings {
     pub dialect: Option<CsvDialect>,
     /// Other detected properties of the file's structure.
     pub structure: Structure,
-    /// The types of the columns, such as those of numbers or dates, whose cells would be read differently if the file's
-    /// notation (for example the decimal mark) changed.
+    /// The type, such as numbers or dates, of each column whose values depend on the file's notation (for example its
+    /// decimal mark).
     pub types: BTreeMap<String, ColumnType>,
     /// Columns whose entry in `types` comes from the file's schema.
     pub typed: BTreeSet<String>,

@@ -216,7 +216,8 @@ fn invalid_study_offer_is_neither_stored_nor_answered() {
         other => panic!("{other:?}"),
     };
     assert_eq!(fixture.federation.deliver_frame(0, forged), []);
-    // A request dated two days ahead would make the study appear to fit terms of use that expire before the study ends.
+    // A time limit in the terms of use counts from the request date, so postdating a request (here by two days) would
+    // extend that limit.
     let future_request = StudyRequester { on: "2026-01-03".into(), ..study("").asked };
     for other in [
         Study { asked: future_request, ..study("Delays") },
@@ -229,7 +230,7 @@ fn invalid_study_offer_is_neither_stored_nor_answered() {
     assert_eq!(stored_study_count(&fixture), 0);
 }
 
-/// Offers `studies` studies from one requester, each of which notifies the stewards.
+/// Offers the given number of distinct studies, all requested by `by`.
 fn offer_many_studies(fixture: &mut ConsentFixture, by: &str, studies: usize) {
     for i in 0..studies {
         let requester = StudyRequester { by: by.into(), ..study("").asked };

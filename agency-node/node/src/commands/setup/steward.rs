@@ -33,7 +33,7 @@ pub(super) fn name(
     }
 }
 
-/// Registers the steward's key, if one is given or chosen on the terminal.
+/// Registers the steward's key, if the user supplies one in the options or at the prompt.
 pub(super) async fn register(
     dir: &DataDir,
     name: &str,

@@ -64,7 +64,7 @@ impl Daemon {
                 "{}: start it with `systemctl start agency-node` or `agency-node serve`",
                 self.summary()
             ),
-            // The field `policy` is the problem with the policy file, so `None` means that there is no problem.
+            // `policy` holds the policy file's error, if there is one.
             Self::Running(DaemonStatus { connected: true, policy: None, .. }) => Ok(()),
             Self::Running(DaemonStatus { connected: true, policy: Some(problem), .. }) => {
                 bail!("{problem}")

@@ -67,7 +67,7 @@ pub async fn page(Extension(desk_request): RequestContext, Path(name): Path<Stri
             @if cards.contains_key(&name) {
                 section {
                     h2 { "Card withdrawal" }
-                    p { "Researchers will no longer find the dataset. They may have read the card already." }
+                    p { "Researchers will still see the dataset's name and declared record count, but not its card. They may have read the card already." }
                     (forms::post(&card_url(&name), &desk_request.token, &action_field("withdraw"), "Withdraw the card"))
                 }
             }
@@ -115,7 +115,7 @@ async fn apply(
         }
         if needs_passkey {
             let main = html! {
-                p { "The dataset then has no terms of use, and researchers no longer find it." }
+                p { "The dataset then has no terms of use, and the catalogue lists it without a card." }
                 (unhidden_warning(&unhidden_columns(&before, None)))
                 (passkey_confirmation_form(desk_request, name, (None, before), "Withdraw with your passkey").await?)
             };
@@ -257,7 +257,7 @@ fn confirmation_page(outcome: &str, unhidden: &[String], is_retired: bool) -> Pa
         p.lead { (outcome) "." }
         (unhidden_warning(unhidden))
         @if is_retired { p.problem { "The dataset is retired: nobody sees its card until the dataset is reinstated." } }
-        p { "The node sends this change to the aggregator while its daemon is running." }
+        p { "The node's daemon sends this change to the aggregator as soon as it is connected." }
         p { a href="/cards" { "All cards" } }
     };
     PageContent::new("Done", main)

@@ -17,9 +17,9 @@ use crate::models::transfer::file_sender::FileSender;
 use crate::models::{lineage, predecessor};
 use crate::unix_now;
 
-/// Collects a job's evidence: `manifest.json`, `rounds.jsonl` and `sums/NNNN.bin`. Where they exist, it adds the source
-/// statements in `sources.jsonl`, later dataset withdrawals in `withdrawals.jsonl`, and the state of the job that this
-/// one continues in `start/`.
+/// Collects a job's evidence: `manifest.json`, `rounds.jsonl` and `sums/NNNN.bin`. Where applicable, it adds
+/// `sources.jsonl` (the source statements), `withdrawals.jsonl` (later dataset withdrawals) and `start/` (the state of
+/// the job that this one continues).
 ///
 /// # Errors
 /// If the job has no manifest yet or is archived, or from the store.

@@ -185,7 +185,8 @@ fn keeps_gate(earlier_job: &JobSpec, next: &JobSpec) -> bool {
         && earlier_job.data.groups.iter().all(|groups| next.data.groups.contains(groups))
 }
 
-/// Returns the names of a job's submitter. For a locally submitted job, only the audit log has the system user.
+/// Returns the name of a job's submitter and, for a locally submitted job, also the system user, which only the audit
+/// log records.
 async fn submitters(store: &Store, job: &Job) -> Result<Vec<String>, StoreError> {
     let mut names = vec![job.submitter.clone()];
     if job.submitter == LOCAL {

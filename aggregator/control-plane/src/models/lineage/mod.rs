@@ -31,7 +31,8 @@ use crate::view::View;
 pub use dataset::{DatasetUse, DatasetUses, find_uses};
 pub use rounds::last_round;
 
-/// Limits concurrent lineage requests. Each may read whole job logs, and must leave processor time for running rounds.
+/// Limits concurrent lineage requests, each of which may read whole job logs, so that rounds in progress get enough
+/// processor time.
 static LINEAGE_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// Maximum report size in bytes, which leaves room for the enclosing message.

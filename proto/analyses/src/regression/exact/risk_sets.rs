@@ -13,7 +13,7 @@ use crate::regression::time_grid::{TimeBin, TimeGrid};
 use crate::regression::triangle::{self, LowerTriangle};
 use crate::{Contribution, RoundProgram, Unit};
 
-/// Efron's sum over more tied events than this is replaced by the midpoint rule.
+/// With more tied events than this, Efron's sum is approximated by the midpoint rule with this many steps.
 const MAX_TIE_STEPS: f64 = 64.0;
 
 /// Returns the number of values per time bin: the summed risk and risk-weighted terms, separately for censored records

@@ -68,8 +68,8 @@ impl Tail {
         Some(tail)
     }
 
-    /// Returns a conservative estimate of the total by which the norms exceed `clip_norm`. The summed score loses this
-    /// much if all the clipped scores point the same way.
+    /// Returns a conservative estimate of the sum of `max(0, norm - clip_norm)` over all privacy units. The summed
+    /// score loses this much if all the clipped scores point the same way.
     ///
     /// The total is a compound Poisson sum. The estimate is near its mean if many units exceed the clip norm slightly,
     /// and near [`EXCESS_DEVIATIONS`] times its standard deviation if a few units may exceed it by far.

@@ -222,7 +222,7 @@ impl Family for Trees {
         }
     }
 
-    /// Always true, because the family supports time-to-event targets, even if this job has another kind of target.
+    /// Always true, whatever this job's target is, because trees support time-to-event targets.
     fn is_time_to_event(&self) -> bool {
         true
     }

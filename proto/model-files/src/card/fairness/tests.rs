@@ -1,4 +1,5 @@
-//! Tests of the fairness text for each verdict, in terminals and on model cards.
+//! Tests of the fairness text for each verdict, in terminals and on model cards. The fixed legacy wording "It left all
+//! the same" means that the model was released under a waiver despite its verdict.
 
 use tributary_job::Manifest;
 use tributary_job::evaluation::Interval;

@@ -201,7 +201,7 @@ fn values_of_a_column_stay_together() {
 }
 
 #[test]
-fn an_agency_gets_the_value_that_is_its_name() {
+fn rows_go_to_the_agency_whose_name_matches_their_column_value() {
     let (dir, mut job) = (tempfile::tempdir().unwrap(), job(0));
     let path = dir.path().join("table.csv");
     let rows = "1,essen \n0,K\u{f6}ln\n1,ulm\n0,ESSEN\n1,Bad Ems\n0,kiel\n".repeat(30);

@@ -1,7 +1,8 @@
 //! Detects titles that could be mistaken for the header: those directly above it, and those that contain a delimiter.
 //!
 //! A later line is taken as the header only if its number of cells differs from that of the supposed title, so a table
-//! that is readable as it is keeps its header. The evidence for a header is a line of names with numbers below them.
+//! that already parses correctly keeps its header. The evidence for a header is a line of names with numbers below
+//! them.
 
 use super::header::{
     MAX_TITLE_LINES, are_names, declared_delimiter, has_open_quote, header_delimiter, split_cells,
