@@ -107,7 +107,10 @@ fn ambiguous_formats_are_resolved_by_options() {
     let thousands: File<'_> = ("t.csv", "x;y\n1.234;1\n2.345;2\n".into());
     let points: File<'_> = ("t.csv", "x,y\n1.234,1\n0.25,2\n0.25,2\n".into());
     let error = run_query(&[points.clone(), thousands.clone()], &[sum_sql]).0.unwrap_err();
-    assert!(error.contains("agency1: ") && error.contains("column \"x\": the separator in 1,234 or"), "{error}");
+    assert!(
+        error.contains("agency1: ") && error.contains("column \"x\": the separator in 1,234 or"),
+        "{error}"
+    );
     assert!(error.contains("use --decimal \".\" or \",\""), "{error}");
     // `--decimal` applies to the ambiguous file, even if another agency's file has a different decimal mark.
     for (mark, expected) in [(",", "x\n3580.734\n"), (".", "x\n5.313\n")] {

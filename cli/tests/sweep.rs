@@ -90,8 +90,9 @@ fn infeasible_cells_are_reported_before_training() {
     program.args(["sweep", "--seeds", "2", "--trainer", "reference", "--progress", "json"]);
     let output = program.arg("--out").arg(&out).arg(&file).output().unwrap();
     let reported = String::from_utf8_lossy(&output.stderr);
-    let warning_line =
-        reported.lines().position(|line| line.contains("min-survivors-9-2, running the other cells"));
+    let warning_line = reported
+        .lines()
+        .position(|line| line.contains("min-survivors-9-2, running the other cells"));
     let first_result_line = reported.lines().position(|line| line.contains("\"event\":\"cell\""));
     assert!(
         output.status.success() && warning_line.is_some() && warning_line < first_result_line,

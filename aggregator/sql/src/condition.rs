@@ -9,7 +9,8 @@ use crate::value::{
     Scope, parse_column, parse_number_with_text, parse_value, start_location, unsupported_message,
 };
 
-const FUNCTION_IN_CONDITION_MESSAGE: &str = "functions cannot be used here: conditions on groups go into HAVING, as in HAVING COUNT(*) > 100";
+const FUNCTION_IN_CONDITION_MESSAGE: &str = "functions cannot be used here: conditions on groups go into HAVING, as \
+    in HAVING COUNT(*) > 100";
 
 /// Flattens a chain of `AND` or `OR` of any length into its operands.
 fn flatten_chain<'a>(expr: &'a Expr, operator: &BinaryOperator) -> Vec<&'a Expr> {

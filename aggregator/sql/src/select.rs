@@ -216,7 +216,8 @@ fn parse_outputs(
             return refuse(
                 at,
                 format!(
-                    "column {name} causes a duplicate name (each column also reserves NAME_low and NAME_high): rename it with AS"
+                    "column {name} causes a duplicate name (each column also reserves NAME_low and NAME_high): rename \
+                     it with AS"
                 ),
             );
         }

@@ -87,7 +87,8 @@ pub(crate) fn strip_accounting_notation(text: &str) -> Option<(f64, String)> {
 fn expand_zero_cents(text: &str) -> Option<String> {
     let (before, after) = text.rsplit_once('-')?;
     let is_digit = |character: char| character.is_ascii_digit();
-    let ends_number = before.strip_suffix(['.', ','])?.ends_with(is_digit) && !after.contains(is_digit);
+    let ends_number =
+        before.strip_suffix(['.', ','])?.ends_with(is_digit) && !after.contains(is_digit);
     (ends_number && currency(text).is_some()).then(|| format!("{before}00{after}"))
 }
 
@@ -166,7 +167,15 @@ mod tests {
 
     #[test]
     fn dash_after_the_decimal_separator_of_a_currency_amount_is_not_a_minus() {
-        for (text, sign, number) in [("CHF 12.-", 1.0, "12.00"), ("Fr. 1,234.-", 1.0, "1,234.00"), ("1.234,- €", 1.0, "1.234,00"), ("CHF -12.-", -1.0, "12.00"), ("CHF 12.50-", -1.0, "12.50"), ("12.- US$", 1.0, "12.00"), ("12.-", -1.0, "12.")] {
+        for (text, sign, number) in [
+            ("CHF 12.-", 1.0, "12.00"),
+            ("Fr. 1,234.-", 1.0, "1,234.00"),
+            ("1.234,- €", 1.0, "1.234,00"),
+            ("CHF -12.-", -1.0, "12.00"),
+            ("CHF 12.50-", -1.0, "12.50"),
+            ("12.- US$", 1.0, "12.00"),
+            ("12.-", -1.0, "12."),
+        ] {
             assert_eq!(strip_accounting_notation(text), Some((sign, number.to_owned())), "{text}");
         }
     }

@@ -79,7 +79,8 @@ impl ChunkStream {
         }
         if !is_packed(self.shape.bits, expected_count, bytes) {
             return Err(format!(
-                "sent {} bytes in chunk {index}; expected {} bytes for {expected_count} lanes of {} bits, with all padding bits zero",
+                "sent {} bytes in chunk {index}; expected {} bytes for {expected_count} lanes of {} bits, with all \
+                 padding bits zero",
                 bytes.len(),
                 self.shape.bits.packed_bytes(expected_count),
                 self.shape.bits.bits()

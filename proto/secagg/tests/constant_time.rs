@@ -11,7 +11,12 @@
 //! To tolerate a busy machine, a case fails only if |t| exceeds the threshold in every repeat. The controls far exceed
 //! the threshold.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use std::hint::black_box;
 use std::sync::Mutex;

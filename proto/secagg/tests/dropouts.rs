@@ -1,7 +1,12 @@
 //! Dropouts at every protocol step. An attempt either yields the exact sum over the survivors or aborts with the right
 //! reason.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

@@ -4,7 +4,12 @@
 //! A *dealer* sends secret shares of its seeds in a commit, and the aggregator forwards them to each *holder* in a
 //! *relay*. A `Tap` records the messages of a round.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

@@ -5,7 +5,12 @@
 //! A counting allocator shows that a frame which claims more data than it holds causes no large allocation.
 //! `TRIBUTARY_FUZZ_SECONDS` extends the run.
 #![expect(unsafe_code, reason = "an allocator that counts")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 mod fuzz_targets;
 

@@ -3,7 +3,12 @@
 //! Each node commits to a random *coin* in its hello message, and reveals it after seeing the *roll*, the list of all
 //! hellos. Together the coins determine the graph, here a ring of sixteen nodes of degree twelve.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

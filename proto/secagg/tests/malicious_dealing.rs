@@ -5,7 +5,12 @@
 //! (x-coordinate), and the *edge tag*, a hash of the pair's mask secret. The cheating node, `CHEATER`, is node 2. The
 //! last argument of `assert_cheater_evicted` is whether the cheating node's vector is still in the sum.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

@@ -4,7 +4,12 @@
 //! `malicious_keys.rs` tests the aggregator's own checks. `malicious_coin.rs` tests the *coins*, the nodes' random
 //! contributions to a sparse graph.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

@@ -2,7 +2,12 @@
 //! out-of-order calls by the code that drives a node's state machine. A *turn* asks one node to start or resume its
 //! upload. A node releases only one vector, and only after the privacy budget charge.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

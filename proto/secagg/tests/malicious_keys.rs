@@ -1,7 +1,12 @@
 //! Nodes that cheat during epoch setup. The aggregator identifies and rejects them, and the other nodes continue. If
 //! two nodes disagree about a key confirmation and the aggregator cannot tell which one lies, both are excluded.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

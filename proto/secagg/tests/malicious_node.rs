@@ -3,7 +3,12 @@
 //! and invalid uploads in `malicious_upload.rs`. The last argument of `assert_cheater_evicted` states whether the
 //! cheating node's vector is still in the sum.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

@@ -1,7 +1,12 @@
 //! A malicious aggregator at the end of a round: wrong sums, different sums for
 //! different nodes, and invalid certificates.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

@@ -2,7 +2,12 @@
 //! their senders (*dealers*). The nodes reject every attack and identify the offender before any privacy budget is
 //! charged.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

@@ -2,7 +2,12 @@
 //! enough holders of the receiver's shares. The ring has sixteen nodes of degree twelve, with a Shamir threshold of
 //! eight, a quorum of nine and at least nine survivors.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

@@ -2,7 +2,12 @@
 //! over too few nodes, and to forge the quorum on the survivor manifest. A *tag* is a pairwise MAC that accompanies a
 //! signature on the manifest.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 
@@ -310,7 +315,8 @@ fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
         ..Script::default()
     };
     let outcome = run(&mut cluster, &view, &vectors, script);
-    let expected_text = "no quorum on the manifest after excluding nodes 4, 6, whose acknowledgement tags are invalid: 6 signatures";
+    let expected_text = "no quorum on the manifest after excluding nodes 4, 6, whose acknowledgement tags are \
+        invalid: 6 signatures";
     assert_disputed(&outcome, 4, expected_text);
     assert_eq!(outcome.faults.len(), 1);
     assert!(outcome.evicted.is_empty() && outcome.certified.is_some(), "{outcome:?}");

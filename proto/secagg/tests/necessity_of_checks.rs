@@ -4,7 +4,12 @@
 //! Each test first attacks nodes that lack the check, using either a node implementation without checks or real state
 //! machines with invalid thresholds. It then shows that a correctly configured node rejects the decisive request.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

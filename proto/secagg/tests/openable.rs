@@ -2,7 +2,12 @@
 //! tests upload scheduling. A node set is *openable* if it contains enough share holders to reconstruct the seeds of
 //! each of its members.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

@@ -1,7 +1,12 @@
 //! Replays, crashes and restored backups: each (round, attempt) is used once, and a node can send only what it
 //! committed to in that attempt.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

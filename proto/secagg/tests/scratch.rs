@@ -1,7 +1,12 @@
 //! Tests the scratch space, in which the aggregator keeps the chunks of unfinished uploads so that it can subtract them
 //! from the sum if their sender drops out. No storage failure leaves a partial vector in an unmasked sum.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
 

@@ -4,7 +4,12 @@
 //! before it uploads. Read this file from top to bottom to learn what is sent when, what a node's program has to do,
 //! and what the aggregator sees.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 

@@ -1,6 +1,11 @@
 //! One message of every kind with fixed fields, for the snapshots of the byte format.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use tributary_secagg::messages::{
     Abort, AbortReason, CommitEntry, Complaint, EpochDone, EpochHello, EpochHellos, EpochKem,

@@ -133,7 +133,8 @@ pub const LIMITATIONS: [&str; 6] = [
      repetitions; the proof is in the accountant and its tests.",
     "The audit detects: a missing or weak noise share, a wrong standard deviation, missing or wrong clipping, a sum \
      divided by the real batch size, noise used twice, sampling that is not Poisson, biased rounding, a sampler with \
-     the wrong shape; and, when auditing the built-in job, rows of generated tables that affect other rows or contribute more than the sensitivity.",
+     the wrong shape; and, when auditing the built-in job, rows of generated tables that affect other rows or \
+     contribute more than the sensitivity.",
     "It does not detect: very small or rare faults (such as a leak with a probability of 1e-5), faults that its \
      canaries do not trigger, or leaks through timing, memory or a process's other output.",
     "It uses fixed seeds, so it does not test the operating system's randomness. It examines vectors before masking, \

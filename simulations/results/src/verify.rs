@@ -211,7 +211,11 @@ impl fmt::Display for Verdict {
             writeln!(f, "sums        each sum matches its round certificate")?
         }
         if self.sources > 0 {
-            writeln!(f, "sources     {} source statements, each signed by its agency for this job", self.sources)?;
+            writeln!(
+                f,
+                "sources     {} source statements, each signed by its agency for this job",
+                self.sources
+            )?;
         }
         if !self.without_source.is_empty() {
             writeln!(

@@ -282,7 +282,10 @@ fn card_of_an_unmasked_run_without_noise_omits_min_survivors() {
         scenario.conditions.participation.cohort = Some(3);
     });
     let card = std::fs::read_to_string(dir.path().join("model-card.md")).unwrap();
-    assert!(card.contains(" declared records together.\n") && !card.contains("sum included at least"), "{card}");
+    assert!(
+        card.contains(" declared records together.\n") && !card.contains("sum included at least"),
+        "{card}"
+    );
     verify(dir.path(), None).unwrap();
     // The privacy statement also claims no noise or masking that was not used.
     let statement = |folder: &Path| {

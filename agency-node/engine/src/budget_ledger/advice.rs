@@ -131,7 +131,8 @@ impl std::fmt::Display for BudgetAdvice {
             (Some(rounds), Some(noise)) => write!(f, "The job would fit the budget {rounds}, or {noise}"),
             (Some(suggestion), None) | (None, Some(suggestion)) => write!(f, "The job would fit the budget {suggestion}"),
             (None, None) => f.write_str(
-                "No number of rounds and no noise multiplier would make the job fit the budget; the dataset's epsilon limit cannot be raised",
+                "No number of rounds and no noise multiplier would make the job fit the budget; the dataset's epsilon \
+                 limit cannot be raised",
             ),
         }
     }

@@ -43,10 +43,10 @@ impl Contribution for Attribution {
     fn describe_disclosure(&self, _: &Plan, operation: &OperationPlan) -> String {
         let unit = if operation.unit == Unit::Person { "person" } else { "record" };
         format!(
-            "if the model does not pass the fairness gate: NUMBERS ABOUT THIS AGENCY ALONE, which the whole federation and \
-             anyone with the job's evidence see beside its name: its records' influence on the gap between two \
-             groups, and its record counts by group and label. Noise limits what they reveal about a single {unit}, \
-             and does not hide the agency (up to {} attempts)",
+            "if the model does not pass the fairness gate: NUMBERS ABOUT THIS AGENCY ALONE, which the whole \
+             federation and anyone with the job's evidence see beside its name: its records' influence on the gap \
+             between two groups, and its record counts by group and label. Noise limits what they reveal about a \
+             single {unit}, and does not hide the agency (up to {} attempts)",
             operation.attempts
         )
     }

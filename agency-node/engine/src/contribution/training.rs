@@ -54,8 +54,8 @@ impl Contribution for Training {
         let content = match plan.calibration() {
             Some(_) => "; the last rounds sum labels and prediction errors to calibrate the model",
             None if plan.sums_histograms() => {
-                "; the sum over all agencies holds exact histograms by leaf and column, which can show the approximate feature values of a record that \
-                 is alone in a leaf"
+                "; the sum over all agencies holds exact histograms by leaf and column, which can show the \
+                 approximate feature values of a record that is alone in a leaf"
             }
             None => "",
         };

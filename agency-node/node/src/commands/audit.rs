@@ -98,7 +98,8 @@ impl Audit {
                 let at = context::now(&storage).await?.0;
                 let lost = storage.record_gap(&at, &reason, &audit::describe_account()).await?;
                 println!(
-                    "events can be appended to the audit log again; a gap was recorded for the lost entries, which ended at head {}:{}",
+                    "events can be appended to the audit log again; a gap was recorded for the lost entries, which \
+                     ended at head {}:{}",
                     lost.length, lost.hash
                 );
                 Ok(())

@@ -50,8 +50,8 @@ pub enum LedgerHeadError {
     #[error(
         "entry {} of the budget ledger is not the one that {path} names ({}): this is another ledger, or it was \
          rewritten. Nothing will be released until the right {database} and {path} are restored together. If the \
-         right head file is lost and the ledger is known to be the newest, move the existing head file away and accept the \
-         ledger with `agency-node budget recover --accept-head LENGTH:HASH`",
+         right head file is lost and the ledger is known to be the newest, move the existing head file away and \
+         accept the ledger with `agency-node budget recover --accept-head LENGTH:HASH`",
         head.length.saturating_sub(1),
         head.hash,
         path = path.display(),
@@ -86,8 +86,8 @@ pub enum LedgerHeadError {
     },
     /// A file system error.
     #[error(
-        "cannot access the head file of the budget ledger: {0}; the node has sent nothing that it did not store first. Free disk space or \
-         fix the permissions: a running node then resumes automatically"
+        "cannot access the head file of the budget ledger: {0}; the node has sent nothing that it did not store \
+         first. Free disk space or fix the permissions: a running node then resumes automatically"
     )]
     File(#[from] tributary_files::FileError),
 }

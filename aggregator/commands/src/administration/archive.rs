@@ -89,7 +89,8 @@ impl Archive {
             println!("{} archived", format_count(archived.len(), "job"));
             if !archived.is_empty() {
                 println_hint!(
-                    "keep {} safe: new backups do not contain these jobs' evidence. `simulate verify FOLDER` checks one job's subdirectory",
+                    "keep {} safe: new backups do not contain these jobs' evidence. `simulate verify FOLDER` checks \
+                     one job's subdirectory",
                     self.out.display()
                 );
             }

@@ -50,7 +50,10 @@ pub(super) fn job(project: &str) -> JobSpec {
 async fn project_creation_is_idempotent_and_reports_invalid_fields() {
     let (_dir, store) = store_with_flights().await;
     let notes = create(&store, "cardio", "").await.unwrap().join("\n");
-    assert!(notes.contains("not users yet: researcher/ada") && notes.contains("offers toy yet"), "{notes}");
+    assert!(
+        notes.contains("not users yet: researcher/ada") && notes.contains("offers toy yet"),
+        "{notes}"
+    );
     assert!(create(&store, "cardio", "").await.unwrap()[0].contains("already exists"));
     assert_eq!(store.studies().await.unwrap().len(), 2, "a charter for each dataset");
     assert!(

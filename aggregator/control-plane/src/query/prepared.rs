@@ -378,7 +378,8 @@ impl PrivacyUnit {
         if persons && !has_person_column {
             bail!(
                 "{dataset}: these agencies protect persons and not single rows. Name the column with the person \
-                 identifier (--person COLUMN): it must match `person_columns` in their policies; ask the contacts on their dataset cards"
+                 identifier (--person COLUMN): it must match `person_columns` in their policies; ask the contacts on \
+                 their dataset cards"
             );
         }
         Ok(if has_person_column { Self::Persons } else { Self::Rows })

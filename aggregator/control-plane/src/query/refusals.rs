@@ -75,7 +75,8 @@ impl fmt::Display for QueryRefusal {
 fn advice(code: RefusalCode) -> &'static str {
     match code {
         RefusalCode::PolicyOperation => {
-            "its policy allows no queries, or this one exceeds its resource limits; its operator can add \"query\" to `operations`"
+            "its policy allows no queries, or this one exceeds its resource limits; its operator can add \"query\" to \
+             `operations`"
         }
         RefusalCode::BudgetSpent => {
             "its remaining budget is too small for this query; twice the noise costs a quarter as much (--noise 40)"

@@ -44,7 +44,8 @@ fn column_warning(column: &str, queried: &[&Entry]) -> Option<String> {
         .collect();
     Some(format!(
         "{column} has inconsistent units: according to the agencies' cards it is {}. The answer uses the numbers \
-         unconverted. An agency can convert to the others' unit with a column mapping; each agency's dataset card says whom to contact",
+         unconverted. An agency can convert to the others' unit with a column mapping; each agency's dataset card \
+         says whom to contact",
         descriptions.join("; ")
     ))
 }

@@ -67,7 +67,8 @@ pub async fn check_job(
     let disallowed: Vec<&str> = disallowed.copied().map(Operation::name).collect();
     if !disallowed.is_empty() {
         problems.push(OperationError::Invalid(format!(
-            "study {short_hash} does not allow {}, which the job needs: request a study whose `operations` also include these",
+            "study {short_hash} does not allow {}, which the job needs: request a study whose `operations` also \
+             include these",
             disallowed.join(", ")
         )));
     }

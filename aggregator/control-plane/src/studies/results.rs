@@ -29,8 +29,8 @@ pub async fn check_results(
         return Ok(());
     }
     Err(OperationError::Refused(format!(
-        "job {} belongs to a study of {}, and the agencies have approved only that study's purpose: ask for access yourself \
-         (`aggregator access request`)",
+        "job {} belongs to a study of {}, and the agencies have approved only that study's purpose: ask for access \
+         yourself (`aggregator access request`)",
         job.id, study.submitter
     )))
 }

@@ -70,8 +70,8 @@ pub(super) fn resolve_quantity(expression: &Expression, schema: &Schema) -> Resu
                 "log10" => &[Transformation::Log10],
                 "sqrt" => &[Transformation::Sqrt],
                 _ => {
-                    let known = "I, log, log1p, log2, log10 and sqrt; C, factor, relevel and offset can be applied only to a \
-                        whole predictor";
+                    let known = "I, log, log1p, log2, log10 and sqrt; C, factor, relevel and offset can be applied \
+                        only to a whole predictor";
                     return Err(expression.error(format!(
                         "{function}() cannot be used here; the functions are {known}"
                     )));

@@ -85,7 +85,10 @@ impl Family for Mlp {
             return format!("logistic regression with {outputs} outputs");
         }
         let widths: Vec<_> = self.hidden.iter().map(u32::to_string).collect();
-        format!("neural network with hidden layers of {} units and an output layer of width {outputs}", widths.join(", "))
+        format!(
+            "neural network with hidden layers of {} units and an output layer of width {outputs}",
+            widths.join(", ")
+        )
     }
 
     fn describe_for(&self, data: &DataSpec) -> String {

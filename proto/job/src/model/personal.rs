@@ -139,8 +139,8 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     let problem = "needs a mean over agencies for the whole model, which personalised layers do not have: remove \
      either scaffold or training.personal";
     require(local.is_none_or(|local| !local.scaffold), "training.local.scaffold", problem)?;
-    let problem = "must select the last state if training.personal is set: agencies keep only their latest personalised tensors, which \
-     do not match an earlier state";
+    let problem = "must select the last state if training.personal is set: agencies keep only their latest \
+        personalised tensors, which do not match an earlier state";
     let keep = spec.evaluation.and_then(|evaluation| evaluation.keep);
     require(keep != Some(Keep::Best), "evaluation.keep", problem)?;
     let (inputs, outputs) = (spec.data.input_width(), spec.data.output_width());

@@ -75,7 +75,8 @@ pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), Sp
     );
     require(mode == PrivacyMode::None, "training.local.scaffold", problem)?;
     // Option II infers the mean gradient from the model update, which is valid only for plain SGD.
-    let local_sgd_problem = "scaffold derives its control variates from plain SGD steps: remove either this setting or `scaffold`";
+    let local_sgd_problem = "scaffold derives its control variates from plain SGD steps: remove either this setting \
+        or `scaffold`";
     require(local.optimiser == OptimiserKind::Sgd, "training.local.optimiser", local_sgd_problem)?;
     require(local.momentum == 0.0, "training.local.momentum", local_sgd_problem)?;
     require(local.proximal == 0.0, "training.local.proximal", local_sgd_problem)?;
@@ -87,7 +88,8 @@ pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), Sp
          last round: raise this setting or use fewer rounds"
     );
     require(last_rate >= MIN_LEARNING_RATE, "training.local.decay", problem)?;
-    let server_problem = "scaffold requires the server to take the plain mean of the model updates: remove either this setting or `scaffold`";
+    let server_problem = "scaffold requires the server to take the plain mean of the model updates: remove either \
+        this setting or `scaffold`";
     require(training.server.is_none(), "training.server", server_problem)?;
     require(training.optimiser == OptimiserKind::Sgd, "training.optimiser", server_problem)?;
     require(training.momentum == 0.0, "training.momentum", server_problem)

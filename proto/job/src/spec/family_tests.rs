@@ -131,7 +131,11 @@ fn survival_job_needs_a_duration_and_increasing_intervals() {
         assert!(error.contains(expected), "{error}");
     };
     assert_message("[2, 4, 8,", "[2, 8, 4,", "model.intervals: end point 3 is 4 after 8");
-    assert_message("[2, 4, 8,", "[-2, 4, 8,", "model.intervals: end point 1 is -2: must be above 0");
+    assert_message(
+        "[2, 4, 8,",
+        "[-2, 4, 8,",
+        "model.intervals: end point 1 is -2: must be above 0",
+    );
     assert_message(
         "duration = \"weeks\"",
         "",

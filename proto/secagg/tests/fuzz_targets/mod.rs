@@ -5,7 +5,12 @@
 //! Each target panics unless all of these invariants hold: a decoded value re-encodes to the same bytes, no input makes
 //! a state machine panic, a faulted state machine rejects all further input, and the aggregator never unmasks a wrong
 //! sum.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 #![allow(dead_code, reason = "each program uses a different part of this module")]
 
 pub mod fixture;

@@ -3,7 +3,12 @@
 //! This binary's allocator scans every freed block for the patterns that a test watches, such as distinctive vector
 //! elements or chain keys (the current keys of the pairwise key ratchets). It sees only the heap, not the stack or
 //! registers.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 #[path = "../common/mod.rs"]
 mod common;

@@ -28,7 +28,12 @@
 //! Regression tests for failures that the simulation found are at the end. Any kind of frame may be duplicated,
 //! including upload requests, uploads and chunks of the sum.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 mod aggregator;
 mod checks;

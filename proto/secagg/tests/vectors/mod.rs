@@ -5,7 +5,12 @@
 //! are covered through the exact frames of rounds with fixed keys and randomness. `tests/interop/check_vectors.py`
 //! recomputes all vectors.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 mod frames;
 mod rounds;

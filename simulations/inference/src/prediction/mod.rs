@@ -100,7 +100,8 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
         return Err(refuse("is a language model: it predicts no label".to_owned()));
     }
     if !inputs && model.data.targets_are_features() {
-        let problem = "the model predicts feature values and has no label: run its network in Python, with `tributary.load`";
+        let problem = "the model predicts feature values and has no label: run its network in Python, with \
+            `tributary.load`";
         return Err(refuse(problem.to_owned()));
     }
     if !inputs && !model.personal.is_empty() && model.agency.is_none() {

@@ -102,7 +102,8 @@ pub fn guarantees(s: &Summary) -> Markup {
             @if unit == "agency" {
                 p {
                     "An agency's participation is public. Changing one record replaces one contribution with another, \
-                     which counts as two units, so a record has the larger epsilon that group privacy gives for two agencies."
+                     which counts as two units, so a record has the larger epsilon that group privacy gives for two \
+                     agencies."
                 }
             }
             (table("Epsilon by adversary", &columns, &rows))
@@ -116,8 +117,8 @@ pub fn guarantees(s: &Summary) -> Markup {
                 }
                 li { "Each " (unit) "'s contribution is clipped to norm " (s.clip_norm) ", which limits its influence." }
                 li {
-                    "Every agency adds its own share of discrete Gaussian noise before its vector is masked; the noise \
-                     multiplier of a training round, counting only the noise on which the guarantee relies, is " @if let Some(z) = s.noise_multiplier { (format!("{z:.3}")) } "."
+                    "Every agency adds its own share of discrete Gaussian noise before its vector is masked; the \
+                     noise multiplier of a training round, counting only the noise on which the guarantee relies, is " @if let Some(z) = s.noise_multiplier { (format!("{z:.3}")) } "."
                 }
                 li { "The aggregator only ever sees sums over at least " (s.min_survivors) " agencies." }
                 @if s.rounds > s.training_rounds {

@@ -117,7 +117,8 @@ fn explain_metric(summary: &Summary) -> &'static str {
              1 is perfect, and a negative value is worse than predicting that constant rate."
         }
         None if summary.amounts.is_some() => {
-            "R\u{b2} is the share of the label's variance that the model explains: 1 is perfect, and a negative value is worse than predicting the mean."
+            "R\u{b2} is the share of the label's variance that the model explains: 1 is perfect, and a negative value \
+             is worse than predicting the mean."
         }
         None if summary.less_is_better() => {
             "The error is the mean squared error of the predicted features, scaled like the model's inputs (for \

@@ -183,7 +183,8 @@ impl Records {
             let all: Vec<&str> = columns.iter().chain(tied).map(String::as_str).collect();
             missing_settings.add_file_key(
                 format!(
-                    "only half of the rows are in files that have the columns {}, so a single row could decide whether the table has these columns",
+                    "only half of the rows are in files that have the columns {}, so a single row could decide \
+                     whether the table has these columns",
                     tied.join(", ")
                 ),
                 format!("columns = {}", serde_json::Value::from(all)),

@@ -516,7 +516,9 @@ fn model_card_that_names_agencies_is_never_auto_approved() {
     // A job that adds free text to the model card is not approved automatically either.
     fixture.spec.card = Some(CardSpec { limits: Some("none known".into()), ..CardSpec::default() });
     assert!(
-        fixture.pending_reason().contains("unreviewed text that makes claims on this agency's behalf"),
+        fixture
+            .pending_reason()
+            .contains("unreviewed text that makes claims on this agency's behalf"),
         "{}",
         fixture.pending_reason()
     );

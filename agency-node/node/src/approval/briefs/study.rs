@@ -26,8 +26,9 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
             approvals,
         ];
     }
-    let approval_exceptions = "Some jobs still need your approval: for example, if a job trains without noise, if its model's provenance documents name this agency, if its feature bounds \
-     were derived from records without noise, or if it uses a custom network and you approved the study without `--own-networks`.";
+    let approval_exceptions = "Some jobs still need your approval: for example, if a job trains without noise, if its \
+        model's provenance documents name this agency, if its feature bounds were derived from records without noise, \
+        or if it uses a custom network and you approved the study without `--own-networks`.";
     vec![
         requester_section(brief),
         Section::new("Purpose").facts([

@@ -97,7 +97,9 @@ impl PlanArgs {
         let request = self.request()?;
         let storage = self.dir.open()?.storage().await?;
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-        let is_selected = |name: &String| self.dataset.as_ref().is_none_or(|dataset| ledger.account_name(dataset) == Some(name));
+        let is_selected = |name: &String| {
+            self.dataset.as_ref().is_none_or(|dataset| ledger.account_name(dataset) == Some(name))
+        };
         let accounts = ledger.accounts().iter().filter(|(name, _)| is_selected(name));
         let forecasts: Vec<_> =
             accounts.map(|(name, account)| request.forecast(name, account)).collect();

@@ -148,7 +148,8 @@ impl Display for Report {
         match self.change {
             Some(_) if *is_ranked_only => writeln!(
                 f,
-                "without this agency's {records} records the gap would change; for this kind of model, only each category's share can be estimated, not the size of the change"
+                "without this agency's {records} records the gap would change; for this kind of model, only each \
+                 category's share can be estimated, not the size of the change"
             )?,
             Some(Interval { value, low, high }) => writeln!(
                 f,

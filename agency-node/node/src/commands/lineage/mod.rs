@@ -91,8 +91,8 @@ async fn report(dir: &DataDir, prefix: &str) -> anyhow::Result<Report> {
     let job = find_recorded_job(&storage, prefix).await?;
     let job = job.with_context(|| {
         format!(
-            "no job whose hash begins with {prefix:?} was accepted here; `agency-node study list --all` lists the jobs that \
-             were offered"
+            "no job whose hash begins with {prefix:?} was accepted here; `agency-node study list --all` lists the \
+             jobs that were offered"
         )
     })?;
     let datasets = storage.datasets().await?;

@@ -134,7 +134,9 @@ fn compare_with_cpu(
     let difference = sum_of_squares(&mut gradient.iter().zip(&expected).map(|(a, b)| a - b));
     let relative_error = (difference / sum_of_squares(&mut expected.iter().copied())).sqrt();
     println!(
-        "\nA record's gradient differs by {relative_error:.1e} (relative L2 norm) from the gradient computed on one CPU thread in full precision."
+        "\n\
+         A record's gradient differs by {relative_error:.1e} (relative L2 norm) from the gradient computed on one CPU \
+         thread in full precision."
     );
     let tolerance = match configured.precision {
         Precision::Full => TOLERANCES[0],

@@ -224,7 +224,10 @@ async fn brief_warns_that_attribution_publishes_per_agency_numbers() {
             warns_of_agency_numbers,
             text.contains("except the declared one and the noisy counts by group above")
         );
-        assert!(text.contains("selection rate by sex, a difference between groups of at most 0.5"), "{text}");
+        assert!(
+            text.contains("selection rate by sex, a difference between groups of at most 0.5"),
+            "{text}"
+        );
     }
 }
 

@@ -119,8 +119,8 @@ impl DatasetState {
         let name = &self.row.name;
         (self.is_offered() && !policy_datasets.contains(name)).then(|| {
             format!(
-                "dataset {name}: researchers see it in the catalogue, but every job on it is refused, because `datasets` in \
-                 the policy does not list it. Add it there, or run `agency-node dataset retire`"
+                "dataset {name}: researchers see it in the catalogue, but every job on it is refused, because \
+                 `datasets` in the policy does not list it. Add it there, or run `agency-node dataset retire`"
             )
         })
     }

@@ -67,7 +67,9 @@ fn budget_summary(status: &BudgetStatus, year: Option<f64>) -> Markup {
     html! {
         p.note {
             "The totals are epsilon at delta " (format!("{:e}", status.delta)) " for each " (status.unit.to_string())
-            ", over all jobs. A job's share of the limit is not its epsilon divided by the limit: " "the jobs' shares add up to roughly the fraction of the budget that is spent, whereas their combined epsilon is less than the sum of their epsilons."
+            ", over all jobs. A job's share of the limit is not its epsilon divided by the limit: " "the jobs' shares \
+                add up to roughly the fraction of the budget that is spent, whereas their combined epsilon is less \
+                than the sum of their epsilons."
         }
         (facts(&[
             ("limit", status.limit.to_string()),

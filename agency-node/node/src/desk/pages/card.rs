@@ -67,7 +67,8 @@ pub async fn page(Extension(desk_request): RequestContext, Path(name): Path<Stri
             @if cards.contains_key(&name) {
                 section {
                     h2 { "Card withdrawal" }
-                    p { "Researchers will still see the dataset's name and declared record count, but not its card. They may have read the card already." }
+                    p { "Researchers will still see the dataset's name and declared record count, but not its card. \
+                        They may have read the card already." }
                     (forms::post(&card_url(&name), &desk_request.token, &action_field("withdraw"), "Withdraw the card"))
                 }
             }

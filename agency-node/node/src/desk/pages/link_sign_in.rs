@@ -30,7 +30,8 @@ pub async fn enter(
     headers: HeaderMap,
 ) -> Result<Response, PageContent> {
     if !matches!(&desk.authentication, Authentication::Link(link) if link.redeem(&secret)) {
-        let text = "This single-use link is invalid or has already been used. Restart `agency-node desk` to get a new link.";
+        let text = "This single-use link is invalid or has already been used. Restart `agency-node desk` to get a new \
+            link.";
         return Err(error_page(StatusCode::FORBIDDEN, "You are not signed in", text));
     }
     let unavailable_page = |text: String| {

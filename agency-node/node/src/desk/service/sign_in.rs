@@ -113,8 +113,8 @@ fn admit(desk: &Desk, service: &Service, claims: Claims) -> Result<Steward, Refu
         let address = if email.is_empty() { "no verified email address" } else { &email };
         return Err(user_info_failure.unwrap_or_else(|| {
             Refusal::NotAdmitted(format!(
-                "Your organisation knows you as the subject {} with {address}. The node's operator has to list this identity for exactly \
-                 one data steward under desk.stewards in node.toml.",
+                "Your organisation knows you as the subject {} with {address}. The node's operator has to list this \
+                 identity for exactly one data steward under desk.stewards in node.toml.",
                 subject_key(&subject)
             ))
         }));

@@ -316,7 +316,8 @@ impl<'a> AdjustableSettings<'a> {
             return Ok(());
         }
         Err(format!(
-            "study {short_hash} does not allow {}, which the job needs: request a study whose `operations` also include these",
+            "study {short_hash} does not allow {}, which the job needs: request a study whose `operations` also \
+             include these",
             missing.join(", ")
         ))
     }

@@ -38,7 +38,8 @@ fn in_queue(job: &JobStatus) -> String {
         _ if job.held => held(),
         Some(WaitReason::Held) => held(),
         Some(WaitReason::AgenciesMissing { agencies }) => format!(
-            "The job waits for {} to connect and offer the dataset {}, and then starts automatically. An operator can contact them.",
+            "The job waits for {} to connect and offer the dataset {}, and then starts automatically. An operator can \
+             contact them.",
             names(agencies),
             job.dataset
         ),

@@ -214,7 +214,8 @@ fn form(
         value: &input.within,
     };
     let noise_hint = format!(
-        "The default is {DEFAULT_NOISE} if this field and the accuracy are both empty. Twice the noise doubles the error, and lets about four times as many queries fit into a privacy budget."
+        "The default is {DEFAULT_NOISE} if this field and the accuracy are both empty. Twice the noise doubles the \
+         error, and lets about four times as many queries fit into a privacy budget."
     );
     let noise = Field {
         name: "noise",

@@ -282,7 +282,8 @@ impl Form<'_> {
         let positive = "The target's value whose probability is predicted, or that marks the event (--positive, --event).";
         let duration =
             "For a survival model: the column with each record's follow-up time (--duration).";
-        let exposure = "For a count target: the column with the time or amount over which events were counted (--exposure).";
+        let exposure = "For a count target: the column with the time or amount over which events were counted \
+            (--exposure).";
         let person = "Needed where budgets protect persons with several records. Ask the contact on the dataset card for the \
          column's name (--person).";
         html! {

@@ -137,10 +137,7 @@ async fn node_with_outdated_ledger_cannot_replace_connected_node() {
     let forked = LedgerMark { mark: [0; 32], ..ledger_head(9) };
     for older in [Some(ledger_head(5)), Some(forked), None] {
         let mut copied_node = open_session(&mut hub, 2, older).await;
-        assert!(
-            is_replaced(&mut copied_node, "(this node's budget ledger"),
-            "{older:?}"
-        );
+        assert!(is_replaced(&mut copied_node, "(this node's budget ledger"), "{older:?}");
         assert!(!is_replaced(&mut live_node, ""), "{older:?}");
     }
     // A node with the complete ledger is taken to be the agency's new machine.

@@ -53,7 +53,8 @@ impl Graph {
             ),
             None if !data.has_label() => (
                 "data.label",
-                "is missing: a custom network needs a label; for texts without a label, use family \"decoder\" or \"encoder\"",
+                "is missing: a custom network needs a label; for texts without a label, use family \"decoder\" or \
+                 \"encoder\"",
             ),
             None if !self.intervals.is_empty() && data.label.duration.is_none() => (
                 "data.label.duration",

@@ -191,7 +191,8 @@ fn numeric_targets_replace_the_label_and_are_validated() {
     assert_message(FORECAST, "[data]", label, "data.label: cannot be combined with `model.target`");
     let times = "intervals = [1.0]\ninputs";
     assert_message(FORECAST, "inputs", times, "model.target: cannot be combined with `intervals`");
-    let output_error = "has output shape [1, 3], but the output must have one number per target (4 in total), in any shape";
+    let output_error = "has output shape [1, 3], but the output must have one number per target (4 in total), in any \
+        shape";
     let narrow = FORECAST.replace("shape = [3, 7]", "shape = [3, 6]");
     assert_message(&narrow, "[1, 7]", "[1, 6]", output_error);
     let wide = FORECAST.replace("shape = [3, 7]", "shape = [3, 10]");

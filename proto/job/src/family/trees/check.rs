@@ -60,7 +60,8 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
         }
     }
     let is_valid = !is_private || trees.sum_kind() == SumKind::Histograms || adds_all_candidates;
-    let candidates_problem = "private modes add every candidate tree to the model, because a discarded one would still increase the noise: omit this setting, or use mode \"none\"";
+    let candidates_problem = "private modes add every candidate tree to the model, because a discarded one would \
+        still increase the noise: omit this setting, or use mode \"none\"";
     errors.require(is_valid, "model.candidates", candidates_problem);
     let unsupported_problem = "does not apply to trees, whose leaf values are computed directly from each round's \
         sum: omit this setting";

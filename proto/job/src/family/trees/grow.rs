@@ -84,7 +84,10 @@ impl ForestGrower {
             ));
         }
         if !tree_count.is_multiple_of(self.trees.trees_per_round) {
-            return Err("its model's number of trees is not a multiple of this job's model.trees_per_round".to_owned());
+            return Err(
+                "its model's number of trees is not a multiple of this job's model.trees_per_round"
+                    .to_owned(),
+            );
         }
         // The remaining tree slots are empty in both models.
         let used_len = self.shape.tree(tree_count as usize).0.start;

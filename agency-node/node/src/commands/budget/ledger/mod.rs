@@ -294,8 +294,8 @@ pub(crate) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
     end_jobs(dir, &storage, Some(&mut ledger), ROLLBACK_END_REASONS).await?;
     halt::resolve(&storage, None).await?;
     println!(
-        "any lost entries up to {} are written off; every budget in this ledger counts as spent. Data about other people can be \
-         registered as new datasets",
+        "any lost entries up to {} are written off; every budget in this ledger counts as spent. Data about other \
+         people can be registered as new datasets",
         head_text(&lost_head)
     );
     Ok(())

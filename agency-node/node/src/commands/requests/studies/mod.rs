@@ -247,8 +247,8 @@ pub(super) async fn submit_for_study(
     let note = note.await?;
     if let Some(project) = study.charter_project() {
         let receipt_text = format!(
-            "{steward} approved the project {project} ({}) for the dataset {dataset} until {expires}: its jobs may spend epsilon \
-             {} in total",
+            "{steward} approved the project {project} ({}) for the dataset {dataset} until {expires}: its jobs may \
+             spend epsilon {} in total",
             offered.short_hash(),
             study.epsilon
         );
