@@ -12,7 +12,7 @@ pub(crate) const FOOTER: &str =
 
 Exit codes:
   0  success; all checks passed
-  1  an input is missing or invalid, or an operation failed; the message says what to do
+  1  missing or invalid input, or a failed operation; see the error message
   2  the command line is wrong
   3  evidence was refused: modified, incomplete or from another job";
 
@@ -51,8 +51,8 @@ const SECTIONS: &[Section] = &[
     (
         "Check models and privacy",
         &[
-            ("model", "Export, release, verify and examine models; pin pretrained ones"),
-            ("privacy", "Calculate noise and epsilon, check statements, run the audit"),
+            ("model", "Export, release and verify models; pin a base model's version"),
+            ("privacy", "Compute noise and epsilon, check statements, test the DP code"),
         ],
     ),
     (

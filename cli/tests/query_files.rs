@@ -8,8 +8,8 @@ use std::process::Command;
 /// A table's file name and content.
 type File<'a> = (&'a str, Vec<u8>);
 
-/// Runs a query without noise, with each file as the table of one agency. Returns the CSV answer or the error, and
-/// standard error.
+/// Runs a query without noise, with each file as the table of one agency. Returns a pair: the result (the answer as
+/// CSV, or an error message) and the standard error output.
 fn run_query(files: &[File<'_>], arguments: &[&str]) -> (Result<String, String>, String) {
     let folder = tempfile::tempdir().unwrap();
     for (agency, (name, content)) in files.iter().enumerate() {
@@ -38,7 +38,7 @@ const BY_TOWN: &str = "SELECT town, SUM(x) AS x FROM t GROUP BY town";
 fn mixed_formats_and_encodings_give_a_consistent_answer() {
     let utf16 = "x\ttown\r\n1234,5\tKöln\r\n2\tBonn\r\n";
     let utf16 = [0xfeff].into_iter().chain(utf16.encode_utf16()).flat_map(u16::to_le_bytes);
-    // The decimal comma appears only in late rows.
+    // The decimal comma appears only in the last row, after 1500 rows of integers.
     let late_decimal_comma = format!("x,town\n{}\"1234,5\",Köln\n", "0,Bonn\n".repeat(1500));
     let files: [File<'_>; 6] = [
         ("t.csv", "x,town\n1234.5,Köln\n2,Bonn\n".into()),
@@ -84,7 +84,7 @@ fn unreadable_row_is_an_error_and_is_never_skipped() {
             "t.csv",
             "x,town\n1,Bonn\n2\n".into(),
             sum_sql,
-            "line 3: the row has 1 cell(s), but the header has 2",
+            "line 3: the row has 1 cell, but the header has 2",
         ),
         ("t.tsv", "x\ttown\n1\t1\tBonn\n".into(), sum_sql, "row.names = FALSE"),
         ("t.jsonl", "{\"x\": 1}\n{\"x\": 2,}\n".into(), sum_sql, "line 2: not a JSON object"),
@@ -96,7 +96,7 @@ fn unreadable_row_is_an_error_and_is_never_skipped() {
         assert!(error.contains("agency1: ") && error.contains(name), "{error}");
         assert!(!error.contains("[tables]") && !error.contains("mapping"), "{error}");
     }
-    // All rows are read if the query does not use the text column.
+    // Although the file is not UTF-8, all rows are read if the query does not use the text column.
     let non_utf8_file: File<'_> = ("t.csv", encode_windows_1252("x;town\n1,5;Köln\n2;Bonn\n"));
     assert_eq!(run_query(&[non_utf8_file], &[sum_sql]).0.as_deref(), Ok("x\n3.5\n"));
 }
@@ -107,7 +107,10 @@ fn ambiguous_formats_are_resolved_by_options() {
     let thousands: File<'_> = ("t.csv", "x;y\n1.234;1\n2.345;2\n".into());
     let points: File<'_> = ("t.csv", "x,y\n1.234,1\n0.25,2\n0.25,2\n".into());
     let error = run_query(&[points.clone(), thousands.clone()], &[sum_sql]).0.unwrap_err();
-    assert!(error.contains("agency1: ") && error.contains("column \"x\": 1,234 or"), "{error}");
+    assert!(
+        error.contains("agency1: ") && error.contains("column \"x\": the separator in 1,234 or"),
+        "{error}"
+    );
     assert!(error.contains("use --decimal \".\" or \",\""), "{error}");
     // `--decimal` applies to the ambiguous file, even if another agency's file has a different decimal mark.
     for (mark, expected) in [(",", "x\n3580.734\n"), (".", "x\n5.313\n")] {
@@ -166,7 +169,7 @@ fn unusual_date_formats_are_resolved_by_options() {
     assert_eq!(answer.as_deref(), Ok("n\n2\n"));
     let error =
         run_query(&two_digit_years, &["--date", "D-MON-YY", date_filter_sql]).0.unwrap_err();
-    assert!(error.contains("--first-year 1930 says") && !error.contains("first_year"), "{error}");
+    assert!(error.contains("--first-year 1930 means") && !error.contains("first_year"), "{error}");
     // `YYYYMMDD` values are recognised as dates without `--date` if another agency has unambiguous dates, such as
     // `2024-03-10`, in the same column.
     let digits: [File<'_>; 2] =
@@ -188,7 +191,8 @@ fn unusual_date_formats_are_resolved_by_options() {
     );
 }
 
-/// Ambiguous cells are reported. A cell that is not a date never satisfies a comparison with a date.
+/// Ambiguous cells are reported. Rows that contain only delimiters are reported too, except at the end of the file. A
+/// cell that is not a date never satisfies a comparison with a date.
 #[test]
 fn cells_of_an_unexpected_type_are_reported() {
     let date_filter_sql = "SELECT COUNT(*) AS n FROM t WHERE x >= '2024-03-11'";

@@ -9,8 +9,8 @@ use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
-/// Environment variable that names a folder of programs to test instead of this build's, such as a release. They are
-/// never rebuilt.
+/// Environment variable that names a folder of programs to test instead of this build's, such as a release. Programs in
+/// that folder are never rebuilt.
 pub const OVERRIDE: &str = "TRIBUTARY_TEST_BINARIES";
 
 /// A program of the workspace.
@@ -55,10 +55,10 @@ pub fn path(program: Program) -> PathBuf {
     checked.entry(program).or_insert_with(|| build_if_stale(program)).clone()
 }
 
-/// The folder that has all programs of a federation, and `simulate`.
+/// Returns the folder that contains `aggregator`, `agency-node` and `simulate`.
 ///
 /// # Panics
-/// If they lie in several folders.
+/// If the programs are in different folders.
 pub fn folder() -> PathBuf {
     let programs = [Program::Aggregator, Program::AgencyNode, Program::Simulate].map(path);
     let folder = programs[0].parent().expect("programs lie in a folder");

@@ -53,8 +53,8 @@ pub enum DataError {
     #[error("{0}")]
     Unsupported(String),
     /// A row has a different number of cells from the header.
-    #[error("{}the row has {found} cell(s), but the header has {expected}: remove notes and titles, and quote fields \
-        that contain the separator", line_prefix(*.line))]
+    #[error("{}the row has {found} {}, but the header has {expected}: remove notes and titles, and quote fields \
+        that contain the separator", line_prefix(*.line), if *.found == 1 { "cell" } else { "cells" })]
     Ragged {
         /// Line in the file, 1-based.
         line: u64,
@@ -84,7 +84,7 @@ pub enum DataError {
     MissingColumn {
         /// The column of the specification.
         column: String,
-        /// The closest column of the header, if any is close.
+        /// The column name in the header that is most similar to the missing one, if any is similar.
         nearest: Option<String>,
     },
     /// A required column is not in the header, but its name appears on a later line.
@@ -192,7 +192,7 @@ pub enum DataError {
         /// The problem and its remedy.
         problem: String,
     },
-    /// The table has more rows than the privacy analysis's bound on floating-point rounding error covers.
+    /// The table has too many rows: the privacy analysis bounds floating-point rounding error only up to `limit` rows.
     #[error(
         "the table has more than {limit} rows; split it into several datasets. To use it only for queries, declare a \
          record count above {limit} with --declared-records"

@@ -23,7 +23,7 @@ use crate::{studies, unix_now};
 /// Time between two checks of all open work. A sign-in causes a check at once.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A job or a study that is not over.
+/// A job or study that has not ended.
 struct OpenWork {
     id: WorkId,
     project: Option<String>,
@@ -72,7 +72,8 @@ pub async fn current_roles(
 /// Cancels the jobs and closes the studies of people who have lost their role or their project membership. A failure is
 /// logged, and the next check tries again.
 pub async fn end_lost_work(store: &Store, settings: Option<&SignInConfig>, service: &Actor) {
-    // The work is read before the membership, so that the work of a new member is never judged by an older member list.
+    // The work is read before the membership, so that a new member's work is never checked against a member list from
+    // before they joined.
     let work_by_member = match open_work(store).await {
         Ok(work_by_member) => work_by_member,
         Err(error) => return tracing::warn!("membership will be checked again later: {error}"),
@@ -124,8 +125,9 @@ async fn end_lost_credentials(
     Ok(())
 }
 
-/// Returns the open jobs and studies, grouped by submitter. Work that belongs to the local operator, a project or a
-/// revoked user is omitted.
+/// Returns the open jobs and studies, grouped by submitter. Work is omitted if its submitter is the local operator, a
+/// revoked user, or a project itself (`project/NAME`, which submits the study that agencies approve to join the
+/// project).
 async fn open_work(store: &Store) -> Result<BTreeMap<Member, Vec<OpenWork>>, StoreError> {
     let parse_user = |submitter: &str| {
         submitter.parse::<Member>().ok().filter(|member| member.agency().is_none())
@@ -204,8 +206,8 @@ async fn end_work_of(
 /// Returns true only if a user certainly holds neither the role in which they submitted work nor the operator role.
 ///
 /// A change of the `issuer` or `roles` settings alone is inconclusive, because a group may have been renamed and the
-/// stored groups may be stale. A user without a known email address is inconclusive too, because an address in the
-/// `people` setting may be that user's.
+/// stored groups may be stale. The check is also inconclusive for a user without a known email address, because an
+/// address in the `people` setting may be that user's.
 async fn has_lost_role(
     store: &Store,
     settings: Option<&SignInConfig>,

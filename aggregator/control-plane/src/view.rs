@@ -46,8 +46,8 @@ struct ProjectVisibility {
     projects: Vec<StoredProject>,
 }
 
-/// The jobs hidden from a viewer. Load this after the jobs to be filtered, because it covers only jobs that exist by
-/// then.
+/// The jobs hidden from a viewer. Load the jobs first and this set afterwards, because the set omits jobs that are
+/// submitted later.
 #[derive(Debug, Default)]
 pub struct JobVisibility {
     hidden: BTreeSet<String>,
@@ -75,7 +75,8 @@ impl View {
         }
     }
 
-    /// Creates the view of an API caller. A caller who is not a member is local and sees everything.
+    /// Creates the view of an API caller. `member` is `None` for a caller on the aggregator's own machine, who sees
+    /// everything.
     pub(crate) fn for_caller(store: &Store, member: Option<&Member>) -> Self {
         member.map_or_else(
             || Self::unrestricted(store),

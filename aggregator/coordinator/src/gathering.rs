@@ -45,8 +45,8 @@ impl Gathering {
         &self.spec
     }
 
-    /// Records that an agency is connected, with its declared record count and newest manifest version. Software that
-    /// supports only version 1 reports 0.
+    /// Records that an agency is connected, with its declared record count and newest manifest version.
+    /// `manifest_version` is 0 for software that supports only version 1.
     pub fn mark_present(&mut self, agency: &str, declared_records: u64, manifest_version: u32) {
         if declared_records > 0 && self.spec.agencies.iter().any(|a| a == agency) {
             let max_version = manifest_version.clamp(1, MANIFEST_VERSION);
@@ -229,8 +229,8 @@ mod tests {
         spec
     }
 
-    /// With older software the job still runs, but its evaluation metrics may be wrong; reports flag the results that
-    /// may be affected.
+    /// This job has no statistics round, so it runs even if an agency's software lacks lane headroom, but its
+    /// evaluation metrics may be wrong; reports flag the results that may be affected.
     #[test]
     fn headroom_version_is_chosen_only_for_large_record_counts() {
         let text = JOB.replace("kind = \"numeric\"", "kind = \"numeric\"\nscaling = \"unit\"");

@@ -5,7 +5,8 @@ use tributary_job::{AttemptKind, Summands};
 
 /// Kind of the first entry: the manifest in full.
 pub const KIND_MANIFEST: &str = "manifest";
-/// Kind of the second entry of a simulation without masking or signatures, whose sums are not certified.
+/// Kind of the entry that marks a simulation without masking or signatures, whose sums are not certified. It is the
+/// second entry of the job log.
 pub const KIND_UNMASKED: &str = "unmasked";
 /// Kind of the entry that records a completed key agreement (key epoch).
 pub const KIND_EPOCH: &str = "epoch";
@@ -13,7 +14,7 @@ pub const KIND_EPOCH: &str = "epoch";
 pub const KIND_ROUND: &str = "round";
 /// Kind of an aborted attempt.
 pub const KIND_ABORT: &str = "attempt-aborted";
-/// Kind of an agency's own report or of a fault it is blamed for.
+/// Kind of the entry that records a report by an agency or a fault attributed to an agency.
 pub const KIND_AGENCY: &str = "agency";
 /// Kind of the last entry.
 pub const KIND_END: &str = "end";
@@ -29,7 +30,7 @@ pub struct RoundEntry {
     /// The kind of that attempt.
     #[serde(default, skip_serializing_if = "is_tolerant")]
     pub attempt_kind: AttemptKind,
-    /// `statistics` or `training`.
+    /// The name of the round's operation, such as `training`, `evaluation` or `query`.
     pub operation: String,
     /// Agencies that were invited.
     pub cohort: Vec<String>,
@@ -45,7 +46,7 @@ pub struct RoundEntry {
     pub state_hash: String,
     /// The round certificate, in hex.
     pub certificate: String,
-    /// Bytes that all nodes sent in this round, protocol frames only.
+    /// Total bytes of the protocol frames that the nodes sent in this round.
     pub bytes_up: u64,
     /// Milliseconds from start to certificate.
     pub millis: u64,
@@ -87,8 +88,8 @@ pub struct AbortEntry {
     /// The reason for the abort.
     pub reason: String,
     /// True if no agency can have charged privacy budget, because the attempt ended before uploads were permitted or
-    /// belonged to an empty round (a training round that leaves the model unchanged because its only charged attempt
-    /// failed). This field is never set for manifest versions up to 12.
+    /// was an [`AttemptKind::Empty`] attempt, in which nodes send zeros to close a round after its charged attempt
+    /// failed. This field is never set for manifest versions up to 12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unpaid: bool,
 }
@@ -101,8 +102,9 @@ pub struct AgencyEntry {
     pub round: u32,
     /// The agency.
     pub agency: String,
-    /// The kind of incident: `report` (the agency abandoned an attempt and sent a `ReportCode`), `fault`, `evicted`,
-    /// `refused`, or `left` (its session ended while keys were agreed on).
+    /// The kind of incident: `report` (the agency abandoned an attempt and sent a `ReportCode`), `fault` (it sent an
+    /// invalid message and was disconnected), `evicted` (it was removed from an attempt or a key agreement), `refused`
+    /// (it refused the job), or `left` (its session ended during a key agreement).
     pub what: String,
     /// Details.
     pub text: String,

@@ -24,7 +24,8 @@ pub struct Snapshot {
     /// Next unused attempt number of the running round.
     pub next_attempt: u16,
     /// The number of attempts, over all rounds, that count towards the plan's limit on attempts (rounds plus spare
-    /// attempts). Attempts of empty rounds, and attempts that failed before the upload grant, do not count.
+    /// attempts). Attempts of empty rounds (in which nodes send only zeros), and attempts that failed before the upload
+    /// grant, do not count.
     pub spent: u32,
     /// The head of the job log.
     pub head: Head,
@@ -34,10 +35,10 @@ pub struct Snapshot {
     /// The reason for each exclusion from the job, by roster index.
     #[serde(default)]
     pub excluded: BTreeMap<u16, String>,
-    /// The number of protocol violations, by roster index.
+    /// Each node's number of strikes (protocol violations), by roster index. Nodes without a strike have no entry.
     #[serde(default)]
     pub evictions: BTreeMap<u16, u8>,
-    /// The history that determines the kind of the next attempt.
+    /// The history that determines whether the next attempt is whole-cohort, dropout-tolerant or empty.
     #[serde(default, skip_serializing_if = "AttemptPolicy::is_initial")]
     pub attempt_policy: AttemptPolicy,
 }

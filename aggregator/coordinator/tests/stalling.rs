@@ -76,8 +76,8 @@ fn query_is_retried_after_a_broken_upload() {
     assert_done(&mut f);
 }
 
-/// 25 consecutive upload messages, each just within the training timeout, exceed the hard deadline for a single batch
-/// of uploads.
+/// Each of 25 upload messages arrives just within the training timeout. Together they take longer than the hard
+/// deadline would allow if all nodes uploaded concurrently, in one batch.
 #[test]
 fn hard_deadline_grows_with_the_number_of_upload_batches() {
     let mut f = Federation::with_hidden(WIDE);
@@ -150,7 +150,7 @@ fn each_stalled_upload_admits_one_more_upload() {
     assert!(f.nodes[3].held.len() > 1, "node d must get a turn once b and c have finished");
     while f.send_held_message(3) || f.send_held_message(2) {}
     clear_holds(&mut f);
-    // Node e uploaded after node c, so only node a is late.
+    // Node e's messages were never held, so only node a is late.
     f.advance_clock(TIMEOUTS.train);
     assert_eq!(names(&f.entries(KIND_ROUND)[1]["late"]), ["a"]);
     assert_done(&mut f);
@@ -293,7 +293,7 @@ fn one_stall_admits_only_one_extra_upload() {
 #[test]
 fn a_node_that_is_still_computing_renews_the_deadline_up_to_a_limit() {
     // Each case has the elapsed time in halves of the training timeout, the node that reports that it is computing, and
-    // whether the round continues without node 0. The limit is 20 timeouts, or 40 halves.
+    // whether the round completes without node 0. The limit is 20 timeouts, or 40 halves.
     for (halves, computing, round_continues) in [(30, 0, false), (4, 1, true), (42, 0, true)] {
         let mut f = Federation::new();
         f.connect_all();

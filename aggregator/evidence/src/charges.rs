@@ -1,6 +1,6 @@
 //! The privacy cost of the attempts in a job log: the charged releases by kind, and epsilon after each round.
 //!
-//! Every attempt that a node may have charged privacy budget for is counted, even if no sum was unmasked. This module
+//! An attempt counts if any node may have charged it to its privacy budget, even if no sum was unmasked. This module
 //! uses only the log's counts and the plan's releases, not states or models.
 
 use std::collections::BTreeMap;
@@ -37,7 +37,8 @@ impl Charges {
         self.0.iter().map(|(kind, attempts)| (*kind, *attempts))
     }
 
-    /// Adds a round's attempts. Those after the last planned round count as the job's main operation.
+    /// Adds a round's attempts. If `round` is beyond the last planned round, they are counted under the job's main
+    /// operation.
     fn add(&mut self, round: u32, attempts: u32, plan: &Plan) {
         let operation = plan.operation(round).unwrap_or_else(|| plan.main());
         self.add_for_kind(operation.operation, attempts);

@@ -1,5 +1,5 @@
-//! Background task that checks whether this process can store rounds, and reports an outage in the database and the
-//! metrics.
+//! Background task that checks whether this process can store rounds, and records any outage in the database. The
+//! metrics also show an outage of the object store.
 //!
 //! It runs independently of the hub (the task that schedules jobs), because an unresponsive object store keeps jobs
 //! waiting for minutes without an error.
@@ -84,8 +84,8 @@ pub(crate) async fn watch(writer: Writer, process: String) -> Infallible {
 /// Attempts test writes, and returns the kind and description of the first failure.
 async fn probe(writer: &Writer) -> Option<(OutageKind, String)> {
     let store = &writer.store;
-    // Probe the local disk only with a database server. An SQLite database is on that disk, so every command detects
-    // the problem directly.
+    // Probe the local disk only if the store is on PostgreSQL. An SQLite database is on that disk, so every command
+    // detects the problem directly.
     if store.is_shared()
         && let Some(problem) = blocking(|| disk::find_write_problem(store.folder()))
     {

@@ -18,7 +18,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(3 * 3600);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long startup waits to write the marker object that ties a new object store to this aggregator's database. After
-/// a timeout, the marker is written before the first other object.
+/// a timeout, the marker is written before any other object is stored.
 const BIND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Validates that the configured object store, or its absence, matches what the database expects. Returns whether the
@@ -47,7 +47,7 @@ pub async fn start(store: Store, object_store_responded: bool, metrics: Arc<Metr
         return;
     }
     if object_store_responded {
-        // The first sweep tries again and logs the error.
+        // A failure is ignored here, because the first sweep retries the binding and logs any error.
         let _ = timeout(BIND_TIMEOUT, store.bind_objects()).await;
     }
     tokio::spawn(async move {

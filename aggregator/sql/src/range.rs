@@ -16,7 +16,7 @@ use crate::schema::Kind;
 /// Maximum values listed in a note.
 const MAX_LISTED_VALUES: usize = 3;
 
-/// The plural noun for the type as which values are compared, such as "numbers", for messages.
+/// The type that a comparison uses, as a plural noun for messages, such as "numbers".
 type ComparedType = &'static str;
 
 /// Compiles a range comparison on a text column.
@@ -149,7 +149,7 @@ fn classify_values(
         && let Some(in_range) =
             classify_with(&|value| Some(matching::parse_moment(value)?.cmp(&operand)))
     {
-        return Some(("days", in_range));
+        return Some(("dates", in_range));
     }
     if let Some(operand) = parse_time_of_day(text)
         && let Some(in_range) =

@@ -125,7 +125,7 @@ fn case_quoting_and_comments_do_not_change_the_query() {
 }
 
 #[test]
-fn unit_bin_width_is_suggested_as_plain_floor() {
+fn bin_width_of_one_is_suggested_as_floor_without_a_divisor() {
     let hour = Kind::Number { min: 0.0, max: 20.0, values: None };
     let parsed = ParsedQuery::parse("SELECT hour, COUNT(*) FROM f GROUP BY hour").unwrap();
     let refusal = parsed.compile(&Schema::new([("hour".to_owned(), hour)]), &Options::default());
@@ -240,7 +240,10 @@ fn surprising_comparisons_produce_remarks() {
     assert!(notes.len() == 1 && notes[0].ends_with("match no range: 'K'"), "{notes:?}");
     // If the query costs no privacy budget, a constant that no row can match gives a remark instead of an error.
     let notes = remarks("date_trunc('month', day) = '2013-02-09'", true);
-    assert!(notes[0].contains("never '2013-02-09', which lies within '2013-02-01'"), "{notes:?}");
+    assert!(
+        notes[0].contains("never '2013-02-09', which is truncated to '2013-02-01'"),
+        "{notes:?}"
+    );
     let notes = remarks("origin = 'JKF' OR origin = 'JKF'", true);
     assert!(notes.len() == 1 && notes[0].contains("did you mean 'JFK'?"), "{notes:?}");
 }
@@ -323,7 +326,7 @@ fn unsupported_sql_is_refused_with_a_remedy() {
         ),
         (
             "SELECT COUNT(*) FROM f WHERE date_trunc('week', day) = '2013-02-09'",
-            "within '2013-02-04'",
+            "truncated to '2013-02-04'",
         ),
         ("SELECT COUNT(*) FROM f WHERE HOUR(day) = 3", "day has dates only"),
         (
@@ -384,7 +387,7 @@ fn unsupported_sql_is_refused_with_a_remedy() {
         ),
         ("SELECT COUNT(*) FROM f ORDER BY 2", "give a position from 1 to 1"),
         ("SELECT COUNT(*) FROM f LIMIT 1.5", "whole number"),
-        ("SELECT COUNT(*) AS n, SUM(distance) AS n_low FROM f", "two columns are called"),
+        ("SELECT COUNT(*) AS n, SUM(distance) AS n_low FROM f", "causes a duplicate name"),
         ("SELECT MEDIAN(dep_delay, 1) FROM f", "MEDIAN takes 1 argument"),
         ("SELECT PERCENTILE_CONT(90) WITHIN GROUP (ORDER BY distance) FROM f", "between 0 and 1"),
         ("SELECT CORR(distance, distance) FROM f", "two different columns"),

@@ -94,7 +94,7 @@ pub trait Request: Sync {
     /// Compiles the options into the analysis that the agencies run.
     ///
     /// # Errors
-    /// Fails on every mistake that can be detected from the schema, before any privacy budget is spent.
+    /// If the options do not fit the schema. All such errors must be reported here, before any privacy budget is spent.
     fn compile(&self, schema: &Schema) -> anyhow::Result<Analysis>;
 
     /// Whether the schema must keep lists of more than 100 numeric codes, which are otherwise reduced to their bounds.
@@ -107,7 +107,7 @@ pub trait Request: Sync {
         true
     }
 
-    /// Returns a report if the request needs no dataset at all, after writing its files.
+    /// If the request needs no dataset, writes the request's output files and returns its report.
     ///
     /// # Errors
     /// If a file cannot be read or written.
@@ -115,7 +115,7 @@ pub trait Request: Sync {
         Ok(None)
     }
 
-    /// Returns a report if the request needs no round at all, after writing its files.
+    /// If the request needs no aggregation round, writes the request's output files and returns its report.
     ///
     /// # Errors
     /// If the schema does not suit the request, or a file cannot be written.

@@ -45,8 +45,8 @@ pub struct Person {
     pub revoked_at: Option<i64>,
 }
 
-/// A certificate that is about to be issued, or one that a member has presented and that an agency's own certificate
-/// authority issued.
+/// A certificate to be stored: either one that is about to be issued, or one from an agency's own certificate authority
+/// that a member has presented.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewCertificate {
     /// The member who holds the certificate.
@@ -57,7 +57,7 @@ pub struct NewCertificate {
     pub key: [u8; 32],
     /// Fingerprint of the issuing certificate authority, or `foreign` for an agency's own authority.
     pub issuer: String,
-    /// Serial number of the certificate that authenticated this certificate's renewal request.
+    /// Serial number of the certificate that this one renews, which authenticated the renewal request.
     pub renewed_from: Option<String>,
     /// Expiry time, in Unix seconds.
     pub ends_at: i64,
@@ -229,7 +229,7 @@ pub enum CertificateRefusal {
     /// The member is not enrolled, or revoked.
     #[error("this member is no longer enrolled; ask the operator for a new token")]
     NotEnrolled,
-    /// The certificate in use was revoked.
+    /// The certificate that authenticated the renewal request was revoked.
     #[error("the certificate is revoked; ask the operator for a new token")]
     Revoked,
     /// A certificate was already issued for this key.

@@ -67,9 +67,9 @@ impl Client {
         &self.http.settings.endpoint
     }
 
-    /// Downloads a model into a folder below `store`: the commit `revision`, or else the newest one. If the hub cannot
-    /// be asked for the newest, the one that was downloaded last is used. `check` validates the model's configuration
-    /// before the other files are downloaded.
+    /// Downloads a model into a folder below `store`: the commit `revision`, or the newest commit of `main` if
+    /// `revision` is `None`. In the latter case, the most recent download is used if the hub is unavailable or offline
+    /// mode is on. `check` validates the model's configuration before the other files are downloaded.
     ///
     /// # Errors
     /// [`HubError`].
@@ -282,7 +282,8 @@ impl Client {
 /// One attempt at a request; its argument reports progress.
 type Attempt<'a> = dyn FnMut(&mut dyn FnMut(&str)) -> Result<(), Failure> + 'a;
 
-/// Returns the complete download under `model_dir` that the record in `record_dir` names.
+/// Reads the download record in `record_dir`, and returns the model that it names if its files under `model_dir` are
+/// complete.
 fn recorded_download(model_dir: &Path, record_dir: &Path) -> Option<Model> {
     let record = read_json(&record_dir.join(DOWNLOAD_RECORD)).ok()?;
     let text = |field: &str| record.get(field).and_then(Value::as_str).map(str::to_owned);

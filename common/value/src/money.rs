@@ -54,6 +54,8 @@ pub(crate) fn strip_accounting_notation(text: &str) -> Option<(f64, String)> {
     if text.len() > MAX_AMOUNT_BYTES || !text.bytes().any(|byte| byte.is_ascii_digit()) {
         return None;
     }
+    let with_cents = expand_zero_cents(text);
+    let text = with_cents.as_deref().unwrap_or(text);
     let mut parser = AmountParser { text, signs: 0, is_negative: false };
     let (has_leading_sign, has_trailing_sign) =
         (parser.take_leading_sign(), parser.take_trailing_sign());
@@ -78,6 +80,16 @@ pub(crate) fn strip_accounting_notation(text: &str) -> Option<(f64, String)> {
     }
     let sign = if parser.is_negative { -1.0 } else { 1.0 };
     Some((sign, fortran_number.unwrap_or_else(|| parser.text.to_owned())))
+}
+
+/// Rewrites `CHF 12.-` as `CHF 12.00` and `12,- €` as `12,00 €`, because that dash stands for zero cents. Returns `None`
+/// for other text. Without a currency, the dash remains a trailing minus.
+fn expand_zero_cents(text: &str) -> Option<String> {
+    let (before, after) = text.rsplit_once('-')?;
+    let is_digit = |character: char| character.is_ascii_digit();
+    let ends_number =
+        before.strip_suffix(['.', ','])?.ends_with(is_digit) && !after.contains(is_digit);
+    (ends_number && currency(text).is_some()).then(|| format!("{before}00{after}"))
 }
 
 /// The unparsed part of an amount, and the signs found so far.
@@ -130,7 +142,8 @@ impl<'a> AmountParser<'a> {
             || CURRENCIES.iter().find_map(|name| text.strip_suffix(name).filter(is_word_start));
         let found =
             text.strip_prefix(is_currency_symbol).or_else(|| text.strip_suffix(is_currency_symbol));
-        self.take(found.or_else(strip_leading_code).or_else(strip_trailing_code))
+        // Codes come first, because `US$` and `R$` end with a symbol.
+        self.take(strip_leading_code().or_else(strip_trailing_code).or(found))
     }
 }
 
@@ -151,6 +164,21 @@ fn convert_fortran_exponent(text: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn dash_after_the_decimal_separator_of_a_currency_amount_is_not_a_minus() {
+        for (text, sign, number) in [
+            ("CHF 12.-", 1.0, "12.00"),
+            ("Fr. 1,234.-", 1.0, "1,234.00"),
+            ("1.234,- €", 1.0, "1.234,00"),
+            ("CHF -12.-", -1.0, "12.00"),
+            ("CHF 12.50-", -1.0, "12.50"),
+            ("12.- US$", 1.0, "12.00"),
+            ("12.-", -1.0, "12."),
+        ] {
+            assert_eq!(strip_accounting_notation(text), Some((sign, number.to_owned())), "{text}");
+        }
+    }
 
     #[test]
     fn amounts_name_their_currency() {

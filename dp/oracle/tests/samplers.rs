@@ -1,5 +1,5 @@
 //! Tests that Tributary's and opendp's samples have the same distribution. opendp cannot be seeded, so the bounds are
-//! wide: correct samplers exceed them once in 10^9 runs.
+//! wide: correct samplers exceed them less than once in 10^4 runs.
 
 use tributary_dp::{DiscreteGaussian, SecretRng};
 use tributary_dp_oracle::{measurement, samples};
@@ -32,7 +32,7 @@ fn distance(first: &[i64], second: &[i64], sigma: f64) -> f64 {
     let pairs = first.iter().zip(&second);
     let chi2: f64 = pairs
         .map(|(a, b)| {
-            assert!(a + b > 10.0, "a bin has {a} and {b}");
+            assert!(a + b > 10.0, "too few samples in a bin for a chi-square test: {a} and {b}");
             ((m / n).sqrt() * a - (n / m).sqrt() * b).powi(2) / (a + b)
         })
         .sum();

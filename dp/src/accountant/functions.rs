@@ -83,7 +83,7 @@ pub(crate) fn ln_1p(x: f64) -> f64 {
     if (-0.29..0.41).contains(&x) { twice_atanh(x / (2.0 + x)) } else { ln(1.0 + x) }
 }
 
-/// The largest power of two that is not above a positive number.
+/// Rounds a positive number down to a power of two.
 pub(crate) fn power_of_two_below(x: f64) -> f64 {
     f64::from_bits(x.to_bits() & !MANTISSA_MASK)
 }
@@ -103,7 +103,7 @@ fn twice_atanh(s: f64) -> f64 {
     2.0 * s + 2.0 * s * higher_terms
 }
 
-/// `2^n` for whole numbers within the range of exponents.
+/// Returns `2^n`. `n` must be the exponent of a normal `f64`, from -1022 to 1023.
 fn power_of_two(n: i32) -> f64 {
     f64::from_bits(((n + 1023) as u64) << 52)
 }

@@ -1,7 +1,8 @@
 //! The privacy guarantee of a whole job: the composition of its releases (noisy sums) against each adversary, after
 //! deducting failure probabilities and approximation errors from delta.
 //!
-//! The result depends only on public parameters, not on the survivors, the samples or the released values.
+//! The result depends only on public parameters, not on which nodes survive, which records are sampled or which values
+//! are released.
 
 mod estimate;
 mod job;
@@ -19,7 +20,7 @@ pub use noise::Accountant;
 pub use part::Part;
 pub use running_total::RunningEpsilon;
 
-/// Probability, per job, that the masking graph or its quorums fail against the corrupt nodes that are tolerated (the
+/// Probability, per job, that the masking graph or its quorums fail against the tolerated number of corrupt nodes (the
 /// complete graph never fails; the sparse one is sized for a lower probability). Such an event does not depend on the
 /// data and its probability is deducted from delta once.
 pub const MASKING_FAILURE: f64 = 1.0 / (1_u64 << 40) as f64;
@@ -32,12 +33,13 @@ pub const CRYPTO_ADVANTAGE: f64 = MASKING_FAILURE / (1_u64 << 24) as f64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Adversary {
-    /// The public, which sees the sums, with the minimum number of survivors for which nodes unmask a sum.
+    /// The public, which sees the sums, assuming that each round has only the minimum number of survivors for which
+    /// nodes unmask a sum.
     Observer,
     /// The public, assuming that every node survives every round. Privacy statements of format 1 list this adversary
     /// instead of `Observer`.
     Public,
-    /// The aggregator alone, with the minimum number of survivors.
+    /// The aggregator without colluders, assuming that each round has only the minimum number of survivors.
     Aggregator,
     /// The aggregator with the tolerated colluders among the survivors. The budget ledger charges this case.
     Colluders,
@@ -94,9 +96,9 @@ impl Adversary {
         }
     }
 
-    /// Whether the guarantee relies on secure aggregation. It does not if the adversary sees only the sum, if all other
-    /// nodes have revealed their masks, or if the ledger counts only the noise of the node that holds the privacy
-    /// unit's data.
+    /// Whether the guarantee relies on secure aggregation. It does not if the adversary sees only the sum, if the
+    /// adversary includes all other nodes and so knows every mask, or if the ledger counts only the noise of the node
+    /// that holds the privacy unit's data.
     pub fn relies_on_masking(self, noise: NoiseScope) -> bool {
         match self {
             Self::Aggregator => noise != NoiseScope::Central,
@@ -146,7 +148,7 @@ pub struct DeltaTerms {
     pub masking: f64,
     /// `(1 + e^epsilon)` times the cryptographic advantage.
     pub cryptography: f64,
-    /// Epsilon at which the factor `1 + e^epsilon` was taken; not below the guarantee's epsilon.
+    /// The epsilon at which the factor `1 + e^epsilon` was evaluated. It is at least the guarantee's epsilon.
     pub at_epsilon: f64,
     /// The delta that remains after the deductions. The accountant computes epsilon at this delta.
     pub remaining: f64,

@@ -50,7 +50,7 @@ pub struct ReleaseParameters {
     /// and at the same privacy cost: see [`Release::for_survivors`](super::Release::for_survivors).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fallback_survivors: Option<u16>,
-    /// Colluding nodes c. At least one is always assumed: any agency can subtract its own share.
+    /// The number c of colluding nodes. At least one is always assumed: any agency can subtract its own share.
     pub colluders: u16,
     /// Bound eta on floating-point error: one privacy unit changes a node's computed sum by at most
     /// `(1 + eta) * clip_norm`. If the error bound of a plain f64 sum of `max_units_per_node` terms is larger, that
@@ -109,11 +109,11 @@ impl ReleaseParameters {
         }
     }
 
-    /// Returns the ratio r of the count's sensitivity to the gradient's: a unit moves the count by at most r times its
-    /// bound for the rest of the vector. With the sum's noise z D per coordinate the count has the standard deviation
-    /// `z sqrt(1 + r^2) / (2 r)` units, hence `r^2 = z^2 / (4 sigma_b^2 - z^2)`, which is the split of Andrew et al.
-    /// 2021, "Differentially private learning with adaptive clipping", theorem 1. Here `sigma_b` is `count_noise` and D
-    /// the sensitivity. Returns 0 without adaptive clipping.
+    /// Returns the ratio r of the count's sensitivity to the gradient's: a unit moves the count's coordinate by at most
+    /// r times the L2 bound on its other coordinates. With the sum's noise z D per coordinate the count has the
+    /// standard deviation `z sqrt(1 + r^2) / (2 r)` units, hence `r^2 = z^2 / (4 sigma_b^2 - z^2)`, which is the split
+    /// of Andrew et al. 2021, "Differentially private learning with adaptive clipping", theorem 1. Here `sigma_b` is
+    /// `count_noise` and D the sensitivity. Returns 0 without adaptive clipping.
     ///
     /// # Errors
     /// If the count would take more than half of the privacy cost: `sigma_b < z / sqrt(2)`.
@@ -133,11 +133,11 @@ impl ReleaseParameters {
     /// compact encoding.
     ///
     /// The plain-sum bound grows with the square of `max_units_per_node`: 2 % at ten million, 55 % at fifty million.
-    /// Wide encoding is derived for at most 2^20 units, regardless of the table's size. Compact encoding needs the
-    /// uncapped number of units to size its clamp, so its sensitivity includes the plain-sum bound for that number,
-    /// although nodes add up partial sums, whose smaller error `float_error` already covers. Dropping the plain-sum
-    /// bound would change the release for every party without benefit: sums over samples of such large tables fill
-    /// nearly all 32 bits of a lane, so wide encoding does equally well.
+    /// For wide encoding, the job's plan caps `max_units_per_node` at 2^20, even if the table is larger. Compact
+    /// encoding needs the uncapped number of units to size its clamp, so its sensitivity includes the plain-sum bound
+    /// for that number. This is conservative: nodes add up partial sums, and `float_error` already covers the smaller
+    /// error of that method. Dropping the plain-sum bound would change the release for every party without benefit:
+    /// sums over samples of such large tables fill nearly all 32 bits of a lane, so wide encoding does equally well.
     ///
     /// # Errors
     /// If `max_units_per_node` is outside its domain.

@@ -33,7 +33,7 @@ fn every_bit_of_the_uniform_number_counts() {
         let u = (1 << 52) - k;
         assert_eq!([u - 1, u].map(|u| round_one(-x, 1.0, 10.0, u)), [0, -1], "{k}");
     }
-    // Test integers, and halves above even and odd integers, where rounding to the nearest integer is a tie.
+    // Test integers, and values `n + 0.5` for even and odd `n`, which are ties when rounding to the nearest integer.
     for (x, at_smallest_uniform, at_largest_uniform) in
         [(0.0, 0, 0), (-3.0, -3, -3), (2.5, 3, 2), (3.5, 4, 3), (-2.5, -2, -3)]
     {
@@ -60,7 +60,7 @@ fn non_finite_is_exactly_zero_and_the_clamp_holds() {
     assert_eq!(quantise(&[1e300, -1e300], 1.0, i64::MAX, &mut rng), [1 << 50, -1 << 50]);
 }
 
-/// Compares with `ceil(x - U)`, up to the largest clamp of a release.
+/// Compares with `ceil(x - U)`, for magnitudes up to 2^31 - 1, the largest clamping bound that a release can have.
 #[test]
 fn agrees_with_the_ceiling_for_large_values() {
     let limit = 2_147_483_647.0;
@@ -123,7 +123,7 @@ fn roundings_of_a_tile_are_not_correlated() {
         .collect();
     let centre = TILE as f64 / 2.0;
     let variance = sums.iter().map(|s| (s - centre).powi(2)).sum::<f64>() / f64::from(runs);
-    // Relative deviation of the estimate: sqrt(2 / runs) = 3 %.
+    // The estimated variance has a relative standard deviation of sqrt(2 / runs) = 3 %.
     assert!((variance / (TILE as f64 / 4.0) - 1.0).abs() < 0.16, "{variance}");
 }
 

@@ -9,11 +9,13 @@ use crate::accountant::Epsilon;
 use crate::budget::{Accountant, Guarantee, JobPrivacy, ReleaseSeries};
 use crate::error::DpError;
 
-/// Relative difference allowed between processors, whose logarithms differ in the last place.
+/// Relative difference allowed between a stated and a recomputed number, because logarithms computed on different
+/// processors can differ in the last place.
 const TOLERANCE: f64 = 1e-9;
 
 impl PrivacyStatement {
-    /// Recomputes the budget ledger's epsilon from the stated release parameters, counts and delta.
+    /// Recomputes the job's epsilon from the stated release parameters, counts and delta. This epsilon holds against
+    /// the aggregator with the tolerated colluders, and is the one that budget ledgers record.
     ///
     /// # Errors
     /// [`DpError::NoGuarantee`] in mode `none`, or any error caused by invalid parameters.
@@ -54,8 +56,8 @@ impl PrivacyStatement {
     }
 
     /// Recomputes everything and compares: texts exactly, numbers to a relative tolerance of 1e-9. The software's
-    /// version and the job's description in `about` are not derived and not compared, except that an audit's lower
-    /// bound above epsilon refutes the statement.
+    /// version and the job's description in `about` are not checked. However, the statement is rejected if the audit's
+    /// lower bound in `about` exceeds epsilon.
     ///
     /// # Errors
     /// [`DpError::Mismatch`] with the first claim that does not hold.

@@ -51,7 +51,8 @@ pub struct Manifest {
     pub roster: Vec<RosterEntry>,
     /// Ed25519 key that signs the aggregator's protocol messages, hex.
     pub aggregator_key: String,
-    /// Distinguishes two submissions of one specification, hex.
+    /// Distinguishes two submissions of the same specification. An aggregator uses the job's name, a hyphen and hex
+    /// digits; a simulation uses [`simulated_nonce`].
     pub nonce: String,
     /// The certified state of the job whose model this one continues. If absent, the model is initialised from the
     /// job's seed.
@@ -75,7 +76,7 @@ pub enum ManifestError {
     /// The text is not valid JSON for a manifest.
     #[error("manifest: {0}")]
     Json(#[from] serde_json::Error),
-    /// Not the canonical form, so its hash would not be unique.
+    /// The manifest is not canonical JSON, so its hash would not be unique.
     #[error("manifest: not in canonical form")]
     NotCanonical,
     /// The manifest version is not supported.
@@ -168,7 +169,7 @@ impl Manifest {
             let text = format!("version {} does not support continuing another job", self.version);
             return Err(ManifestError::Start(text));
         }
-        // Require one spelling of the hashes, so that equal jobs have equal manifests.
+        // Require lower-case hex for the hashes, so that equal jobs have equal manifests.
         let is_hash =
             |text: &String| Digest::from_hex(text).is_ok_and(|hash| hash.to_string() == *text);
         if [&start.job, &start.state_hash].into_iter().all(is_hash) {
@@ -211,7 +212,8 @@ pub fn offer_digest(canonical: &[u8]) -> Digest {
     tributary_secagg::hash("tributary/offer/v1", &[canonical])
 }
 
-/// Returns the digest that the aggregator signs to certify its public release key (PEM).
+/// Returns the digest that the aggregator signs to certify the public key (PEM) that verifies its signed model
+/// releases.
 pub fn release_key_digest(pem: &str) -> Digest {
     tributary_secagg::hash("tributary/release-key/v1", &[pem.as_bytes()])
 }

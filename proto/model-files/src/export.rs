@@ -50,7 +50,7 @@ pub enum ExportError {
     /// The metadata does not describe a model.
     #[error(transparent)]
     Description(#[from] DescriptionError),
-    /// The header cannot be put into canonical form.
+    /// The header cannot be parsed or put into canonical form.
     #[error("model file: header: {0}")]
     Header(String),
 }
@@ -195,8 +195,9 @@ pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), 
     // An upper bound on the number of `f32` parameters in the file.
     let capacity = bytes.len() / 4;
     let refuse = |expected| Err(ExportError::Length { expected, found: capacity });
-    // Metadata may claim any size. Build a layout only if the file is large enough to hold it or, for a file without
-    // the personalised tensors, if the model is within the job limits.
+    // Metadata may claim any size. Build a layout only if the file is large enough for the claimed parameters. A file
+    // that omits the personalised tensors is smaller than its model, so check that model against the job limits
+    // instead.
     let is_shared_only = !description.personal.is_empty() && description.agency.is_none();
     let claimed_parameters = description.model.parameters(inputs, outputs);
     let is_plausible = match claimed_parameters {
@@ -264,7 +265,8 @@ pub(crate) fn metadata(bytes: &[u8]) -> Result<BTreeMap<String, String>, SafeTen
     Ok(header.metadata().clone().unwrap_or_default().into_iter().collect())
 }
 
-/// Re-encodes a file with canonically ordered header keys; the library writes them in hash order.
+/// Re-encodes a file with canonically ordered header keys; the safetensors library writes them in the iteration order
+/// of a hash map.
 pub(crate) fn sorted_header(bytes: &[u8]) -> Result<Vec<u8>, ExportError> {
     let (length, _) = SafeTensors::read_metadata(bytes)?;
     let (header, data) = bytes[8..].split_at(length);

@@ -51,7 +51,7 @@ pub(crate) fn files(model: &[u8], export: &AdapterExport<'_>) -> Result<Files, E
     Ok(vec![(TENSORS, tensors), (CONFIG, config)])
 }
 
-/// Returns the `BertModel` names of the modules for which both LoRA matrices are present.
+/// Returns the names of the base model's modules for which both LoRA matrices are present.
 fn adapted_modules<'a>(names: &[&'a str]) -> BTreeSet<&'a str> {
     let [a, b] = LORA_SUFFIXES.map(|part| -> BTreeSet<&'a str> {
         let names = names.iter().copied();
@@ -189,7 +189,7 @@ mod tests {
         assert_eq!(metadata[KEY_JOB], "ab12");
     }
 
-    /// A model file that has PEFT's weights file name is not overwritten by the extracted adapters.
+    /// If the model file is itself named `adapter_model.safetensors`, the extracted adapters do not overwrite it.
     #[test]
     fn export_does_not_overwrite_the_model_file() {
         let folder = tempfile::tempdir().unwrap();

@@ -20,7 +20,7 @@ pub enum ShamirError {
         /// Slots given.
         slots: usize,
     },
-    /// Slot zero, which would be the secret itself, or a slot named twice.
+    /// A slot is repeated or is zero. The share at slot zero would be the secret itself.
     #[error("slot {slot} is zero or duplicated")]
     Slot {
         /// The refused slot.
@@ -100,7 +100,7 @@ impl Interpolation {
     /// Reconstructs the secret from `shares`, which are in the order of the slots given to `at_zero`.
     ///
     /// # Errors
-    /// [`ShamirError::ShareCount`] if their number is not that of the slots.
+    /// [`ShamirError::ShareCount`] if the number of shares differs from the number of slots.
     pub fn reconstruct(&self, shares: &[&[u8; 32]]) -> Result<Zeroizing<[u8; 32]>, ShamirError> {
         if shares.len() != self.weights.len() {
             return Err(ShamirError::ShareCount {
@@ -194,7 +194,7 @@ fn gf_multiply(a: u8, b: u8) -> u8 {
     product
 }
 
-/// Inverse of a public scalar, as its 254th power; zero for zero.
+/// Computes the inverse of a public scalar as its 254th power. Returns zero if the scalar is zero.
 fn inverse(a: u8) -> u8 {
     let (mut result, mut power) = (1u8, a);
     for _ in 0..7 {
@@ -329,8 +329,8 @@ mod tests {
             let shares = deal(&[9; 32], 2, &[1, 2], &mut rng).unwrap();
             constant_shares += shares[0].iter().filter(|byte| **byte == 9).count();
         }
-        // A share's byte equals the secret's byte exactly if its coefficient is zero. Each of the 6400 coefficients is
-        // zero with probability 1/256, so 25 are expected.
+        // A share's byte equals the secret's byte if and only if its coefficient is zero. Each of the 6400 coefficients
+        // is zero with probability 1/256, so 25 are expected.
         assert!((5..60).contains(&constant_shares), "{constant_shares}");
     }
 

@@ -4,13 +4,19 @@
 //!
 //! The tests can detect a leak as large as an early exit, a branch or a table lookup, on this machine and with this
 //! compiler. Two deliberately leaky functions serve as positive controls. The tests cannot prove the absence of leaks:
-//! they do not cover untried inputs, other processors, power or radiation, or a leak of a cycle or two in thousands.
-//! Only review of `shamir.rs`, `keys.rs` and `mask/` establishes that no branch or address depends on a secret.
+//! they do not cover untried inputs, other processors, power or electromagnetic side channels, or a timing difference
+//! of one or two CPU cycles in an operation that takes thousands. Only review of `shamir.rs`, `keys.rs` and `mask/`
+//! establishes that no branch or address depends on a secret.
 //!
-//! To tolerate a busy machine, a case fails only if |t| exceeds the threshold in every repeat. The controls exceed it
-//! by far.
+//! To tolerate a busy machine, a case fails only if |t| exceeds the threshold in every repeat. The controls far exceed
+//! the threshold.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use std::hint::black_box;
 use std::sync::Mutex;
@@ -158,7 +164,7 @@ fn reconstruction_time_is_independent_of_the_shares() {
     });
 }
 
-/// Two tags that differ in the first or in the last byte.
+/// Returns two tags that differ in one byte: the last if `class` is true, and otherwise the first.
 fn tags(class: bool, rng: &mut ChaCha20Rng) -> ([u8; 4096], [u8; 4096]) {
     let mut one = [0u8; 4096];
     rng.fill_bytes(&mut one);
@@ -232,8 +238,8 @@ fn table_multiplication_is_detected_as_a_leak() {
     });
 }
 
-/// A source check that complements the statistics: the field arithmetic has no table, and every
-/// index, branch and loop bound of it comes from public slots and scalars.
+/// A source check that complements the statistics: the field arithmetic has no table, and every index, branch and loop
+/// bound in it depends only on public values, such as the shares' x-coordinates.
 #[test]
 fn shamir_source_has_no_lookup_table() {
     let source = include_str!("../src/shamir.rs");

@@ -3,7 +3,12 @@
 //! Each node commits to a random *coin* in its hello message, and reveals it after seeing the *roll*, the list of all
 //! hellos. Together the coins determine the graph, here a ring of sixteen nodes of degree twelve.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 
@@ -84,8 +89,8 @@ fn node_rejects_a_coin_that_contradicts_its_commitment() {
     );
 }
 
-/// The aggregator substitutes a neighbour. The keys are validly signed, but the node is not a neighbour in the graph
-/// that the coins determine.
+/// The aggregator substitutes a neighbour. The keys are validly signed, but their owner is not the receiver's neighbour
+/// in the graph that the coins determine.
 #[test]
 fn node_rejects_neighbours_chosen_by_the_aggregator() {
     let mut setup = Setup::new(ring_thresholds());
@@ -288,7 +293,7 @@ fn complaint_about_a_non_peer_is_blamed_on_its_sender() {
     let non_peer = non_peers.iter().find(|node| *node != zero).unwrap();
     done.without.insert(non_peer);
     let done = done.signed_by(&setup.identities[0]);
-    let expected_text = "complained about nodes that sent it no key confirmation";
+    let expected_text = "disputed encapsulations that were never sent to it";
     assert_blames(setup.server.handle(zero, done.into()), Party::Node(zero), expected_text);
     assert_eq!(setup.server.waiting_for(), NodeSet::from_nodes(16, [zero]));
 }

@@ -5,7 +5,12 @@
 //! (x-coordinate), and the *edge tag*, a hash of the pair's mask secret. The cheating node, `CHEATER`, is node 2. The
 //! last argument of `assert_cheater_evicted` is whether the cheating node's vector is still in the sum.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 
@@ -89,7 +94,7 @@ fn wrong_edge_tags_evict_the_liar_or_both_peers() {
         "its edge tags contradict those of node 0, 1, 3, 4, 5",
         false,
     );
-    // A single wrong tag cannot be attributed to either end, so both nodes are blamed and excluded.
+    // A single wrong tag cannot be attributed to either node of the pair, so both nodes are blamed and excluded.
     let (outcome, vectors) =
         with_altered_commit(|commit| commit.entries[4].parcel.edge_tag[0] ^= 1);
     let separated: Vec<_> =
@@ -192,7 +197,7 @@ fn swapped_slots_are_complained_about_by_both_holders() {
 /// A dealer cheats all holders while a node is missing. The attempt aborts, but the dealer is still identified so that
 /// the next attempt can exclude it.
 #[test]
-fn bad_parcels_to_many_name_the_dealer_although_the_attempt_ends() {
+fn dealer_that_cheats_many_holders_is_identified_even_if_the_attempt_aborts() {
     let mut cluster = common::attack::cluster();
     let identity = cluster.identities[2].clone();
     let vectors = cluster.vectors(3);
@@ -214,7 +219,7 @@ fn bad_parcels_to_many_name_the_dealer_although_the_attempt_ends() {
     let expected_text =
         "shares between it and node 0, 1, 3 were refused by their recipient".to_owned();
     assert_eq!(outcome.evicted, BTreeMap::from([(CHEATER, expected_text)]));
-    // The complaints were sent before their nodes stopped.
+    // Each cheated holder sends its complaint, and then stops with a fault because too few nodes remain.
     assert_eq!(outcome.complaints.len(), 3);
     for complainant in [0, 1, 3].map(NodeIndex) {
         let expected_text =
@@ -367,7 +372,7 @@ fn conflicting_complaints_yield_equivocation_evidence() {
     assert_cheating_proven(&outcome, "signed two different Complaint messages");
 }
 
-// Commitments that contradict the shared seeds.
+// Tests of commitments that do not match the seeds whose shares were dealt.
 
 #[test]
 fn wrong_self_seed_commitment_is_blamed_on_the_dealer() {

@@ -1,7 +1,12 @@
 //! Nodes that cheat during epoch setup. The aggregator identifies and rejects them, and the other nodes continue. If
 //! two nodes disagree about a key confirmation and the aggregator cannot tell which one lies, both are excluded.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 
@@ -165,7 +170,7 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
         one,
         "two different epoch keys",
     );
-    // Reuse of either of another node's two keys.
+    // A hello that copies another node's X25519 or ML-KEM public key is rejected.
     let zero = Party::Node(NodeIndex(0));
     let key_copiers: [fn(&mut PublicKeys, &PublicKeys); 2] = [
         |keys, other| keys.x25519 = other.x25519,
@@ -223,7 +228,7 @@ fn the_aggregator_refuses_bad_encapsulations_and_goes_on() {
 }
 
 #[test]
-fn aggregator_rejects_forged_or_conflicting_confirmations() {
+fn aggregator_rejects_forged_or_conflicting_epoch_done_messages() {
     let mut setup = Setup::new(four_node_thresholds());
     let (one, party) = (NodeIndex(1), Party::Node(NodeIndex(1)));
     let early = EpochDone {
@@ -253,7 +258,7 @@ fn aggregator_rejects_forged_or_conflicting_confirmations() {
     assert_blames(
         setup.server.handle(one, second.into()),
         party,
-        "two different key confirmations",
+        "confirmed its keys in two different messages",
     );
     for node in [0u16, 2, 3] {
         let done = dones[usize::from(node)].clone();
@@ -299,7 +304,7 @@ fn epoch_deadline_drops_silent_nodes_or_aborts() {
     let Some(ServerOutput::Aborted(abort)) = out.last() else { panic!("expected an abort") };
     assert_eq!((abort.reason, abort.have, abort.need), (AbortReason::TooFewInEpoch, 1, 3));
 
-    // One node fails to confirm. It is notified, and the epoch completes without it.
+    // One node does not send `EpochDone`. It is notified, and the epoch completes without it.
     let mut setup = Setup::new(four_node_thresholds());
     for (node, (state, kems)) in (0u16..).zip(setup.kems()) {
         let (_, done) = state.on_kems(&kems).unwrap();

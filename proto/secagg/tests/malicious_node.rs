@@ -3,7 +3,12 @@
 //! and invalid uploads in `malicious_upload.rs`. The last argument of `assert_cheater_evicted` states whether the
 //! cheating node's vector is still in the sum.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 
@@ -209,7 +214,7 @@ fn message_of_the_wrong_phase_evicts_its_sender() {
     });
     assert_cheater_evicted(
         early,
-        "sent a message of type MaskedDone while the round was waiting for vectors",
+        "sent a message of type MaskedDone while the round was waiting for vectors to be ready",
         false,
     );
     let shares = cheat(Kind::SurvivorAck, |identity, message| {

@@ -2,7 +2,12 @@
 //! their senders (*dealers*). The nodes reject every attack and identify the offender before any privacy budget is
 //! charged.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 
@@ -64,7 +69,7 @@ fn inconsistent_cohorts_give_incompatible_contexts() {
         start.context = context(&roster, &transcript, &start.view, &start.cohort);
         vec![start.signed_by(key).into()]
     });
-    // The victim has a different context, so its messages and those of the others are mutually invalid.
+    // The victim has a different context, so it and the other parties reject each other's messages.
     assert_refused(&outcome, "for another context");
     assert!(!outcome.charged.contains_key(&VICTIM));
 }

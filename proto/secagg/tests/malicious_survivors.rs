@@ -1,8 +1,13 @@
-//! Tests a malicious aggregator after the upload. It tries to unmask more than one sum or a sum over too few nodes, and
-//! to forge the quorum on the survivor manifest. A *tag* is a pairwise MAC that accompanies a signature on the
-//! manifest.
+//! Tests a malicious aggregator after the upload. It tries to unmask a second sum in the same attempt, to unmask a sum
+//! over too few nodes, and to forge the quorum on the survivor manifest. A *tag* is a pairwise MAC that accompanies a
+//! signature on the manifest.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 
@@ -48,7 +53,7 @@ fn node_rejects_survivors_outside_the_granted_set() {
         manifest.roots.push(Digest::ZERO);
         vec![manifest.signed_by(aggregator).into()]
     });
-    assert_refused(&outcome, "includes nodes (4) outside the previous phase's set");
+    assert_refused(&outcome, "includes nodes (by index: 4) outside the previous phase's set");
 }
 
 #[test]
@@ -111,7 +116,7 @@ fn peer_cannot_be_both_survivor_and_dropout() {
 }
 
 /// The manifest is withheld from a node that uploaded. Its vector stays in the sum, because the others reconstruct its
-/// self mask. The node itself reveals and receives nothing.
+/// self mask. The node itself reveals no shares and does not obtain the sum.
 #[test]
 fn node_without_a_manifest_reveals_no_shares() {
     let mut cluster = cluster();
@@ -310,7 +315,8 @@ fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
         ..Script::default()
     };
     let outcome = run(&mut cluster, &view, &vectors, script);
-    let expected_text = "no quorum on the manifest after excluding nodes 4, 6, whose acknowledgement tags are invalid: 6 signatures";
+    let expected_text = "no quorum on the manifest after excluding nodes 4, 6, whose acknowledgement tags are \
+        invalid: 6 signatures";
     assert_disputed(&outcome, 4, expected_text);
     assert_eq!(outcome.faults.len(), 1);
     assert!(outcome.evicted.is_empty() && outcome.certified.is_some(), "{outcome:?}");
@@ -377,8 +383,8 @@ fn no_two_manifests_can_both_find_a_quorum() {
     }
 }
 
-/// The aggregator sends two different upload grants. Nodes refuse to sign a manifest that is based on the grant that
-/// they did not receive.
+/// The aggregator sends two different upload grants. Nodes refuse to sign a manifest based on a grant other than the
+/// one they received.
 #[test]
 fn inconsistent_grants_are_detected_at_the_manifest() {
     let mut cluster = cluster();

@@ -2,7 +2,12 @@
 //! tests upload scheduling. A node set is *openable* if it contains enough share holders to reconstruct the seeds of
 //! each of its members.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 
@@ -135,7 +140,9 @@ fn epoch_excludes_nodes_with_too_few_peers() {
     assert_eq!(notified, NodeSet::full(16).difference(&expected));
 }
 
-/// A node excluded from an epoch is neither invited nor awaited, and its messages are not accepted.
+/// A node that the caller leaves out when it opens an epoch is neither invited nor awaited, and its messages are not
+/// accepted. `EpochStart::excluded` does not list it: that set is for invited nodes that withheld their *coin*, their
+/// randomness for the communication graph.
 #[test]
 fn epoch_neither_awaits_nor_accepts_an_uninvited_node() {
     let cluster = Cluster::new(6, 0.1, 0.34, 4);
@@ -226,7 +233,7 @@ fn only_nodes_with_an_upload_turn_block_the_phase() {
     assert_eq!(server.upload_progress(VICTIM), None);
     assert_eq!(server.blocking_nodes(), set_of_six(&[1, 2]));
     assert_eq!(server.waiting_for(), set_of_six(&[1, 2, 3, 4, 5]));
-    // A chunk that arrives after the vector is complete is already in the sum.
+    // A chunk that is resent after the upload has completed is ignored, because it is already in the sum.
     assert!(server.handle(VICTIM, first).unwrap().is_empty());
     assert_eq!(server.blocking_nodes(), set_of_six(&[1, 2]));
     server.drop_node(NodeIndex(1));

@@ -4,7 +4,12 @@
 //! before it uploads. Read this file from top to bottom to learn what is sent when, what a node's program has to do,
 //! and what the aggregator sees.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 use crate::common;
 
@@ -70,9 +75,10 @@ fn five_nodes_complete_a_round_with_one_dropout() {
         ServerRound::open(&cluster.server, &cluster.facts, view.clone(), NodeSet::full(5)).unwrap();
 
     // R1. Each node compares the invitation with its own model hash, parameters and round number, and computes the
-    // context itself. It draws two seeds: b generates its self mask, and z encrypts its edges (the secrets behind its
-    // pairwise masks). It deals Shamir shares of both seeds to all nodes. The caller stores the advanced key ratchet
-    // before it sends the commit.
+    // context (the hash that identifies this attempt) itself. It draws two seeds: b generates its self mask, and z
+    // encrypts its edges (the secrets behind its pairwise masks). It deals Shamir shares of both seeds to all nodes.
+    // The caller stores the advanced key ratchet before it sends the commit, the signed message that carries those
+    // shares. The ratchet derives fresh keys for every attempt.
     let mut nodes = BTreeMap::new();
     let mut commits = Vec::new();
     for (node, message) in sends(invitations) {
@@ -86,8 +92,8 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     let relays = collect(&mut server, commits);
     assert_eq!(server.phase(), ServerPhase::Training);
 
-    // Each node receives its shares, and proof that a quorum is in the same context. Invalid shares would be detected
-    // here. The state machine then asks its caller for the vector, which a real node has been computing in the
+    // Each node receives its shares, and proof that a quorum signed the same context hash. Invalid shares would be
+    // detected here. The state machine then asks its caller for the vector, which a real node has been computing in the
     // meantime.
     let node_outputs = deliver(&mut nodes, relays);
     assert!(node_outputs.iter().all(|(_, output)| *output == NodeOutput::VectorNeeded));
@@ -210,8 +216,7 @@ fn five_nodes_complete_a_round_with_one_dropout() {
     }
 }
 
-/// A message is a frame of bytes and nothing else: the transport needs to know
-/// neither its type nor its content.
+/// Each message is encoded as a self-contained frame, which the transport can treat as opaque bytes.
 #[test]
 fn message_round_trips_through_its_frame() {
     let chunk = SumChunk {

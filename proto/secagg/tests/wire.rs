@@ -1,7 +1,7 @@
 //! The byte format: snapshots of every message (a change here breaks running
 //! deployments and needs a new protocol version), and decoding of corrupted input.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests may panic")]
 
 use crate::wire_frames::{MEMBERS, hello_entry, node_messages, server_messages};
 use proptest::prelude::*;
@@ -199,7 +199,7 @@ fn unknown_abort_reasons_are_rejected() {
     }
 }
 
-/// Wherever a message names a node, the first index outside the roster is refused.
+/// Wherever a message names a node, an index equal to the roster size (the smallest invalid index) is rejected.
 #[test]
 fn node_indices_outside_the_roster_are_rejected() {
     let outside = DecodeError::Malformed("a node index lies outside the roster");
@@ -279,7 +279,7 @@ fn decoder_enforces_size_limits() {
     chunk.data.push(1);
     let refusal = NodeMessage::decode(&NodeMessage::from(chunk).encode(), &limits());
     assert_eq!(refusal, Err(DecodeError::Malformed("a chunk has too many lanes")));
-    // Lists are no longer than the roster.
+    // A list with more entries than the roster has members is rejected.
     let hellos = vec![hello_entry(0); usize::from(MEMBERS) + 1];
     let long = ServerMessage::from(EpochHellos { context: Digest::ZERO, hellos });
     let expected_text = "a list has more entries than the roster has members";
@@ -313,7 +313,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn decoders_survive_noise(mut bytes in proptest::collection::vec(any::<u8>(), 0..600), kind: u8) {
+    fn decoders_survive_random_bytes(mut bytes in proptest::collection::vec(any::<u8>(), 0..600), kind: u8) {
         if bytes.len() > 2 {
             bytes[..2].copy_from_slice(&PROTOCOL_VERSION.to_le_bytes());
             bytes[2] = kind % 0x50;

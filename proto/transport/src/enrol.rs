@@ -28,7 +28,7 @@ use crate::services::enrolment_client;
 pub struct Enrolment {
     /// The private key, the client certificate and the trusted certificate authorities (CAs).
     pub credentials: NodeCredentials,
-    /// Ed25519 key that signs the aggregator's protocol messages. The caller must pin this key.
+    /// Ed25519 public key that verifies the aggregator's protocol messages. The caller must pin this key.
     pub aggregator_signing_key: [u8; 32],
     /// The enrolled member.
     pub member: Member,
@@ -42,7 +42,8 @@ pub struct OwnCertificate {
     pub key_pem: Zeroizing<String>,
 }
 
-/// An enrolment failure. The token remains valid unless the aggregator replied.
+/// An enrolment failure. The token is used up if the aggregator accepted the request, even if the reply was lost or
+/// invalid. See [`enrol_with_request`] for retrying after a lost reply.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EnrolError {
     /// The token has expired.

@@ -1,6 +1,6 @@
 //! `simulate new --base`: drafts a job that tunes a pretrained language model on a table of texts.
 //!
-//! The job names columns only, so nothing in it depends on the texts.
+//! The job contains column names but no text from those columns, so nothing in it depends on the texts.
 
 use tributary_federation::error::{SimulationError, join_truncated};
 use tributary_federation::tables::text_table::TextTable;
@@ -60,7 +60,7 @@ pub(super) fn draft(
     Ok((draft, site.map(|site| site.name), decisions))
 }
 
-/// The columns that hold a JSON list of objects in one of the first rows.
+/// The columns that hold a JSON list of objects in at least one of the first 100 rows.
 fn conversation_columns(table: &mut TextTable<'_>) -> Result<Vec<String>, SimulationError> {
     const SAMPLED_ROWS: usize = 100;
     let mut is_list = vec![false; table.names().len()];
@@ -102,7 +102,7 @@ fn choose_texts(
         let names = join_truncated(names.iter().map(|name| format!("{name:?}")), ", ");
         return Err(format!(
             "use --target to name the column of texts, answers or conversations; the columns are {names}. \
-             Conversations are lists of messages in JSON lines, or JSON text in any other format"
+             A conversation is a JSON array of messages; in files other than JSON lines, store that array as text"
         ));
     };
     if let Some(prompt) = prompt {

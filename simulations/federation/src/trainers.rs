@@ -49,7 +49,8 @@ pub fn use_proxy(program: &Path, count: NonZeroUsize) {
     PROXY.get_or_init(|| (program.to_owned(), count));
 }
 
-/// Returns the number of concurrent trainers for a model: the core count, or the capacity of the remote machines.
+/// Returns the number of concurrent trainers for a model: the number of proxy instances if a proxy forwards the model's
+/// calls to other machines, and otherwise the core count.
 pub fn concurrency(model: &ModelSpec) -> NonZeroUsize {
     match PROXY.get() {
         Some((_, count)) if trainers::needs_libtorch_trainer(model) => *count,
@@ -178,7 +179,7 @@ fn make_with(
     Ok(Box::new(trainer.map_err(|error| error.to_string())?))
 }
 
-/// Creates a trainer that uses all cores. The results of the plain Rust trainer do not depend on the thread count.
+/// Creates a trainer that uses all cores. The results of the built-in trainer do not depend on the thread count.
 ///
 /// # Errors
 /// As [`make`].
@@ -205,8 +206,8 @@ pub fn trainer_is_built() -> bool {
     false
 }
 
-/// Lets trainers use all cores during `work`, which should be the only computation running. The lowest bits of the
-/// trainers' results depend on the core count.
+/// Lets trainer processes use all cores during `work`, which should be the only computation running. The lowest bits of
+/// these processes' results depend on the core count.
 pub fn with_all_cores<T>(work: impl FnOnce() -> T) -> T {
     remote::with_threads(cores(), work)
 }

@@ -22,8 +22,9 @@ pub fn build(replayed: &Replay) -> Result<ModelCard, SimulationError> {
     let mut card = card.map_err(|e| SimulationError::evidence("model card", e))?;
     card.warning =
         replayed.job.manifest().is_simulated().then(|| card.simulation_warning().to_owned());
-    // A simulation without masks or noise may take sums over subsets of the agencies (a cohort, or groups). The
-    // evidence does not record the minimum size of these subsets, so the card claims no minimum.
+    // A simulation without masks or noise may take sums over subsets of the agencies (a sampled cohort, or the groups
+    // into which a defence divides them). The evidence does not record the minimum size of these subsets, so the card
+    // claims no minimum.
     if replayed.job_log.unmasked && replayed.job.plan().privacy.is_none() {
         card.silos.min_survivors = 0;
     }
@@ -83,8 +84,8 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     let stated_fairness =
         stated.get("fairness").and_then(|value| serde_json::from_value(value.clone()).ok());
     let mut derived = build(replayed)?.with_stated_fairness(stated_fairness);
-    // Software versions up to manifest version 12 wrote cards without calibration metrics. Cards of later jobs must
-    // include them.
+    // Software that used manifest version 12 or earlier wrote cards without calibration metrics. Cards of later jobs
+    // must include them.
     let may_be_older = replayed.job.manifest().version <= Version::TWELVE.number();
     if may_be_older && stated.get("calibration").is_none() {
         derived.calibration = None;

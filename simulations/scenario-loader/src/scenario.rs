@@ -294,7 +294,7 @@ impl Scenario {
             let (message, folder) = (error.to_string(), folder.display().to_string());
             if message.contains(&folder) {
                 return SimulationError::Data(format!(
-                    "the tokenizer and base model that the job names are looked for in {folder}, which is not a \
+                    "the job's tokenizer and base model are expected in {folder}, which is not a \
                      folder: put them there, or name another folder with --assets"
                 ));
             }
@@ -568,7 +568,7 @@ mod tests {
             ("seed =", "tables.decimal = \",\"\nseed =", "this scenario generates its tables"),
             ("seed =", "tables.encodin = \"x\"\nseed =", "did you mean `encoding`?"),
             ("[synthetic]", "[[vary]]\nmode = \"none\"\n[synthetic]", "vary: is a sweep setting"),
-            ("seed = ", "seeds = ", "toy.toml` runs"),
+            ("seed = ", "seeds = ", "run this file with `simulate sweep"),
             ("agencies = 5", "agencies = 4", "synthetic.agencies"),
             ("seed =", "agencies = 9\nseed =", "the job lists only 5"),
             ("seed =", "agencies = 2\nseed =", "between 3 and 2000"),

@@ -18,7 +18,7 @@ pub enum ProgressFormat {
     /// A bar on a terminal; silent elsewhere.
     #[default]
     Bar,
-    /// For programs: a line on standard error for each event.
+    /// One line of JSON on standard error for each event, for other programs to read.
     Json,
     /// No progress output.
     #[value(name = "none")]
@@ -69,10 +69,10 @@ impl ProgressFormat {
         self.begin(None, "{spinner} {msg}  {elapsed}")
     }
 
-    /// Starts an indicator for secure rounds. The bar ticks from the start, because many agencies take a while to
-    /// accept the job and agree on keys.
+    /// Starts an indicator for secure rounds. The bar ticks from the start, because accepting the job and agreeing on
+    /// keys take a while when there are many agencies.
     pub fn rounds(self, count: u32) -> Progress {
-        let template = "{bar:32.blue} round {pos} of {len}  {msg}  {elapsed} (left {eta})";
+        let template = "{bar:32.blue} round {pos} of {len}  {msg}  {elapsed} ({eta} left)";
         let progress = self.begin(Some(count), template);
         progress.set_message("agencies check the job and agree on keys");
         progress

@@ -13,7 +13,7 @@ use tributary_results::verify::verify;
 
 const AGENCIES: [&str; 5] = ["aa", "dl", "ev", "ua", "us"];
 
-/// 200 flights of each agency: three of four from JFK, the others from Newark and 20 minutes late.
+/// Each agency gets 200 flights. Three quarters leave from JFK; the others leave from Newark and are 20 minutes late.
 fn tables() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let mut text = "port,late\n".to_owned();
@@ -61,7 +61,7 @@ fn query_answer_is_recomputed_from_evidence() {
     let run = outcome.evidence.write(&out.path().join("run")).unwrap();
     let output = verify(out.path(), None).unwrap().to_string();
     for part in
-        ["1 of 1 certified", "for each port (EWR, JFK): the number of rows", "95 % interval"]
+        ["1 of 1 certified", "grouped by port (EWR, JFK): the number of rows", "95 % interval"]
     {
         assert!(output.contains(part), "{part}: {output}");
     }

@@ -50,8 +50,8 @@ const ALLOWED: &[(&str, &str)] = &[
     ("<built-in function getitem>", "a name in PyTorch's graphs"),
     (": test", "the output of the test harness"),
     ("test ", "the output of the test harness"),
-    ("base model", "names the wanted file in a lookup by hash"),
-    ("base model's config.json", "names the wanted file in a lookup by hash"),
+    ("base model", "a label passed to `Assets::find`, which is not a text search"),
+    ("base model's config.json", "a label passed to `Assets::find`, which is not a text search"),
 ];
 
 #[test]
@@ -92,7 +92,7 @@ mod tests {
     assert_eq!(searched_phrases(source), [(1, "cancelled by "), (4, "cells failed")]);
 }
 
-/// The phrases that a source file searches for, with their line numbers, up to its module of tests.
+/// The phrases that a source file searches for, with their line numbers. The scan stops at the file's test module.
 fn searched_phrases(source: &str) -> Vec<(usize, &str)> {
     let code = (1..).zip(source.lines()).take_while(|(_, line)| !is_test_module(line));
     let mut found = Vec::new();

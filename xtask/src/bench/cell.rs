@@ -19,7 +19,7 @@ use crate::support::command::describe;
 use crate::support::repo::Repo;
 use crate::support::{interrupt, ui};
 
-/// Timeout of a cell, longer than any takes on a slow machine.
+/// Timeout for one cell. No cell takes this long, even on a slow machine.
 const TIMEOUT: Duration = Duration::from_secs(40 * 60);
 
 /// One invocation of a benchmark program.
@@ -120,7 +120,7 @@ fn measure(
     Ok((lines, failed))
 }
 
-/// Writes the results atomically and prints them. Missing measurements are absent or empty.
+/// Writes the results atomically and prints them. Top-level fields that are null are omitted.
 fn write_results(path: &Path, mut file: Value, failed: &[Failure]) -> Result<()> {
     file["failed"] =
         failed.iter().map(|(cell, error)| json!({"cell": cell, "error": error})).collect();

@@ -41,12 +41,12 @@ pub struct DpArgs {
     /// from PyPI (several gigabytes).
     #[arg(long)]
     peers: bool,
-    /// Fewer samples and repeats.
+    /// Shorten the benchmark by using fewer samples and repetitions.
     #[arg(long)]
     quick: bool,
 }
 
-/// Measures and writes `dp.json`.
+/// Runs the benchmarks and writes the results to `dp.json`.
 pub fn run(repo: &Repo, args: &DpArgs) -> Result<()> {
     cell::run(repo, "dp", &cells(args), |lines| summarise(lines, args.quick))
 }

@@ -22,7 +22,7 @@ const MODELS: [&str; 2] = ["1m", "25m"];
         Results: target/bench/train.json, maps by model: `tokens_per_second` without privacy,\n\
         `private_tokens_per_second` with per-sequence gradient clipping, and with --peers\n\
         `pytorch_tokens_per_second`, `opacus_tokens_per_second` (ghost clipping) and\n\
-        `opacus_hooks_tokens_per_second` (its default)."
+        `opacus_hooks_tokens_per_second` (Opacus's default mode)."
 )]
 pub struct TrainArgs {
     /// Also measure PyTorch and Opacus. The first run downloads them from PyPI (several gigabytes).
@@ -31,7 +31,7 @@ pub struct TrainArgs {
     /// Number of timed steps per measurement.
     #[arg(long, value_name = "N", default_value_t = 7, value_parser = clap::value_parser!(u32).range(3..=100))]
     repeats: u32,
-    /// Only this decoder: 1m or 25m.
+    /// Measure only this decoder model: `1m` or `25m`, named by parameter count in millions.
     #[arg(long, value_name = "MODEL", value_parser = MODELS)]
     model: Option<String>,
 }

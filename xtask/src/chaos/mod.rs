@@ -2,8 +2,8 @@
 //! differentially private release is repeated and no privacy budget is charged wrongly.
 //!
 //! Two jobs overlap at the same agencies. At seeded random times, one or all processes get SIGKILL and are restarted,
-//! and a cluster's object store fails. Afterwards the evidence and every budget ledger are audited through the command
-//! lines, without using the programs' code.
+//! and a cluster's object store fails. Afterwards the evidence and every budget ledger are audited through the
+//! programs' command-line interfaces, without calling their library code.
 
 mod draw;
 mod federation;
@@ -35,15 +35,16 @@ const OUTPUT_ENTRIES: [&str; 3] = ["federation", "logs", "summary.json"];
 /// Options of `cargo xtask chaos`.
 #[derive(Debug, Args)]
 pub struct ChaosArgs {
-    /// Number of processes to kill.
+    /// Total number of process kills. Each killed process is restarted, and may be killed again.
     #[arg(long, value_name = "N", default_value_t = 200)]
     pub kills: u32,
-    /// Number of aggregator processes. Several share one PostgreSQL database, and the process that runs a job is also
-    /// suspended or kept down until another takes over. They also share an S3 bucket that fails occasionally (a folder
-    /// if SeaweedFS is not installed).
+    /// Number of aggregator processes. If N is above 1, they share a PostgreSQL database and an object store (an S3
+    /// bucket, or a folder if SeaweedFS is not installed). Two more faults are then injected: outages of the object
+    /// store, and takeovers, in which the process that runs a job stays suspended or killed until another process takes
+    /// over the job.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=8))]
     pub aggregators: u8,
-    /// Seed for the targets and times of kills. Exact timing also depends on the machine.
+    /// Seed that determines which processes are killed, and when. Exact timing also depends on the machine.
     #[arg(long, value_name = "S", default_value_t = 1)]
     pub seed: u64,
     /// Training rounds of each job.
@@ -55,7 +56,7 @@ pub struct ChaosArgs {
     /// Build profile of the programs.
     #[arg(long, value_enum, default_value_t = Profile::Dev)]
     pub profile: Profile,
-    /// Use the programs of this folder instead of building them.
+    /// Use the programs in this folder instead of building them.
     #[arg(long, value_name = "DIR", hide = true)]
     pub binaries: Option<PathBuf>,
 }

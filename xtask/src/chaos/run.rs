@@ -23,13 +23,13 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum difference of a parameter from the model of the job that ran without faults, allowing for noise and
 /// dropouts. A wrong mask makes the sum uniformly random, which gives differences in the thousands.
 const MAX_MODEL_DISTANCE: f64 = 20.0;
-/// Maximum time between two kills, and before a restart, in milliseconds.
+/// Maximum time between two injected faults, in milliseconds.
 const MAX_KILL_INTERVAL_MS: u64 = 700;
+/// Maximum time from a kill to the restart, in milliseconds.
 const MAX_RESTART_DELAY_MS: u64 = 500;
 /// Number of concurrent jobs, equal to a node's default limit.
 const CONCURRENT_JOBS: usize = 2;
-/// One object store outage is injected for every this many kills. An outage lasts one second plus up to
-/// `MAX_EXTRA_OUTAGE_MS`.
+/// Number of kills per injected object store outage. An outage lasts one second plus up to `MAX_EXTRA_OUTAGE_MS`.
 const KILLS_PER_OUTAGE: u32 = 12;
 const MAX_EXTRA_OUTAGE_MS: u64 = 6000;
 /// Maximum number of injected faults between two certified rounds of a job. Each fault can use up one of the round's 16
@@ -155,7 +155,7 @@ fn disturb(
         }
     }
     let victim = rng.victim(federation.processes.nodes.len());
-    // Force one takeover per four aggregator kills, because each takes about 15 seconds.
+    // A takeover lasts about 15 seconds, so force only one per four aggregator kills.
     let is_due = 4 * summary.takeover_seconds.len() <= summary.kills_of_the_aggregator as usize;
     let is_cluster = federation.processes.cluster.is_some();
     if is_cluster && victim == Victim::Aggregator && is_due && !federation.has_outage() {
@@ -259,7 +259,10 @@ fn remaining_reservations(nodes: &[Node]) -> Result<Vec<String>> {
                 .zip(number("committed"))
                 .context("the budget lacks `spent` or `committed`")?;
             if spent != committed {
-                found.push(format!("{}: {committed} committed, {spent} spent", node.agency()));
+                found.push(format!(
+                    "{}: {committed} spent or reserved, {spent} spent",
+                    node.agency()
+                ));
             }
         }
         if found.is_empty() || Instant::now() >= deadline {

@@ -33,10 +33,11 @@ pub struct TestArgs {
     /// audit, and the comparison with opendp's samplers.
     #[arg(long, conflicts_with = "no_torch")]
     all: bool,
-    /// Only format, lints, and the tests of the crates that have changed and of their dependants.
+    /// Run only the formatting check, the lints, and the tests of changed crates and of the crates that depend on them.
     #[arg(long, conflicts_with = "all")]
     quick: bool,
-    /// With --quick, the revision to compare with [default: origin/main, or else main].
+    /// With --quick, the git revision against which changes are detected [default: origin/main if it exists, otherwise
+    /// main].
     #[arg(long, requires = "quick", value_name = "REVISION")]
     base: Option<String>,
 }
@@ -211,8 +212,8 @@ fn steps_after_tests(repo: &Repo, args: &TestArgs) -> Vec<Step> {
     steps
 }
 
-/// Reuses clippy's artefacts. Cargo keys them by the linter's path, and would otherwise check the crates again for the
-/// documentation.
+/// Makes `cargo doc` reuse clippy's artefacts. Cargo keys them by the linter's path, so without that path it would
+/// check the crates again.
 fn reuse_clippy_artefacts(command: &mut Command) {
     let linter = Path::new(command.get_program()).with_file_name("clippy-driver");
     if linter.is_file() {

@@ -121,7 +121,8 @@ impl Package {
     }
 }
 
-/// The module of end-to-end tests that a file belongs to, such as `training::queue`. A data file belongs to its folder.
+/// The module of end-to-end tests that a file belongs to, such as `training::queue`. A data file belongs to the module
+/// of its folder.
 fn end_to_end_module(file: &Path) -> Option<String> {
     let relative_path = file.strip_prefix(END_TO_END_FOLDER).ok()?.to_str()?;
     let module = match relative_path.strip_suffix(".rs") {
@@ -171,27 +172,27 @@ mod tests {
     }
 
     #[test]
-    fn a_file_belongs_to_the_innermost_crate_and_its_tests_to_no_dependant() {
+    fn changed_file_selects_its_innermost_crate_and_changed_tests_select_no_dependants() {
         assert_eq!(crates(&["sim/program/src/main.rs"]), ["program"]);
         assert_eq!(crates(&["dp/tests/oracle.rs"]), ["dp"]);
         assert!(crates(&["dp-notes.md", "simulations/a.rs", "README.md"]).is_empty());
     }
 
     #[test]
-    fn a_sample_selects_the_crates_that_read_it() {
+    fn a_changed_data_file_selects_the_crates_that_read_it() {
         let selection = select(&["samples/job.toml"], &["proto/job/src/plan/mod.rs"]);
         assert_eq!(selection.crates, BTreeSet::from(["job".to_owned()]));
     }
 
     #[test]
-    fn a_file_of_the_build_selects_every_crate() {
+    fn a_changed_build_file_selects_every_crate() {
         for file in ["Cargo.lock", "Cargo.toml", ".cargo/config.toml"] {
             assert_eq!(crates(&[file]).len(), 6, "{file}");
         }
     }
 
     #[test]
-    fn federations_run_only_where_their_own_tests_have_changed() {
+    fn end_to_end_modules_run_only_if_changed_or_static_checks() {
         let selection = select(
             &["dp/src/lib.rs", "tests/tests/training/queue.rs", "tests/tests/portal/mod.rs"],
             &[],

@@ -12,9 +12,9 @@ pub use tributary_launcher::command::{describe, log_tail};
 use super::interrupt;
 use super::repo::Repo;
 
-/// Returns a `cargo` command that runs in the repository's root. The caller's `LIBTORCH` is removed, because
-/// `.cargo/config.toml` sets that variable to a symlink that set-up has already pointed at the caller's libtorch
-/// folder, and a second path to the same folder would make cargo rebuild everything.
+/// Returns a `cargo` command that runs in the repository's root. The caller's `LIBTORCH` is removed, so that the value
+/// in `.cargo/config.toml` applies: a symlink that set-up has pointed at the caller's libtorch folder. A second path to
+/// the same folder would make cargo rebuild everything.
 pub fn cargo<I, S>(repo: &Repo, args: I) -> Command
 where
     I: IntoIterator<Item = S>,
@@ -25,7 +25,7 @@ where
     command
 }
 
-/// Runs a build that reports in JSON, with cargo's progress on the terminal; returns its messages.
+/// Runs a build and returns cargo's JSON messages. Cargo's progress is shown on the terminal.
 pub fn build(command: &mut Command) -> Result<String> {
     let output = command
         .stderr(Stdio::inherit())
@@ -38,8 +38,7 @@ pub fn build(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Finds a built program in the messages that cargo writes with `--message-format=json`, one JSON
-/// object a line.
+/// Finds a built program in the messages that cargo writes with `--message-format=json`, one JSON object per line.
 pub fn executable(messages: &str, name: &str) -> Result<PathBuf> {
     messages
         .lines()

@@ -53,7 +53,7 @@ pub struct Dataset {
     /// The token windows grouped by source text, for a language model without a person column.
     texts: Option<Persons>,
     category_coverage: Vec<CategoryCoverage>,
-    /// The number of out-of-bounds cells of each feature, followed by that of a numeric label.
+    /// The number of out-of-bounds cells of each feature, followed by that of the label if the label is numeric.
     clamped: Vec<u64>,
     /// The holdout split key of each record. With a person column the keys are computed while reading, and otherwise on
     /// first use, because many jobs have no holdout set.
@@ -92,7 +92,7 @@ impl Dataset {
         self.labels.len()
     }
 
-    /// Returns the record limit for this kind of table. Records beyond it were not read.
+    /// Returns the maximum number of records, or of token windows for a text dataset. Records beyond it were not read.
     pub fn max_records(&self) -> u64 {
         self.max_records
     }
@@ -112,7 +112,8 @@ impl Dataset {
         self.numeric_count
     }
 
-    /// Returns whether records have labels. Without labels, the model learns from the records' own tokens or numbers.
+    /// Returns whether records have labels. Without labels, a text model predicts the next or a masked token, and a
+    /// tabular model predicts some of its features.
     pub fn has_labels(&self) -> bool {
         self.has_labels
     }
@@ -132,8 +133,8 @@ impl Dataset {
         &self.category_coverage
     }
 
-    /// Returns the number of clamped cells for each feature in specification order, followed by that of a numeric
-    /// label.
+    /// Returns the number of clamped cells for each feature in specification order. If the label is numeric, its count
+    /// comes last.
     pub fn clamped(&self) -> &[u64] {
         &self.clamped
     }
@@ -211,7 +212,8 @@ impl Dataset {
         Some(rows.iter().map(exposure_of).collect())
     }
 
-    /// Returns the cells of a numeric or count label, scaled by the public bounds. The slice is empty for other labels.
+    /// Returns a record's numeric or count label, scaled by the public bounds, followed by the scaled exposure if the
+    /// label has one. The slice is empty for other labels.
     #[must_use]
     pub fn label_cells(&self, row: u32) -> &[f32] {
         self.label_range.map_or(&[], |range| self.scaled_label(row as usize, range))

@@ -42,15 +42,15 @@ enum Origin {
 #[derive(Debug, Clone)]
 struct CodeTable {
     values: BTreeMap<String, String>,
-    /// An index that also matches variant spellings of the codes. It is empty if unlisted codes are kept or have a
-    /// default.
+    /// An index that also matches variant spellings of the codes. It is empty unless `unlisted` is `Missing`, so under
+    /// the other policies codes must match exactly.
     listed: ValueIndex,
     /// The target value of each code in `listed`.
     targets: Vec<String>,
     unlisted: UnlistedCodePolicy,
 }
 
-/// The treatment of a code that is not in the table.
+/// The treatment of a code that is not in the code table.
 #[derive(Debug, Clone)]
 enum UnlistedCodePolicy {
     Missing,
@@ -187,8 +187,8 @@ impl Rule {
         self.codes.is_some()
     }
 
-    /// Applies the rule to the cells of `row` at `positions` and writes the result to `out`, which is a row and a
-    /// position in it. Calls `on_unlisted` with a code that is not in the code table.
+    /// Applies the rule to the cells of `row` at `positions` and writes the result to `out`, which is the output row
+    /// and a cell position in that row. Calls `on_unlisted` with a code that is not in the code table.
     pub(super) fn apply(
         &self,
         row: &Row,
@@ -267,6 +267,7 @@ impl Rule {
         let mut scratch = Vec::new();
         if !has_no_text_rules {
             let Ok(text) = std::str::from_utf8(cell.text(&mut scratch)) else {
+                // Callers detect the invalid UTF-8, and reject and report the row.
                 return out.set_cell(at, cell);
             };
             if text.is_empty() || self.missing.matches_text(text.as_bytes()) {

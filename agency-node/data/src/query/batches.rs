@@ -1,8 +1,9 @@
 //! Query execution over dictionary-encoded batches. The sums and the randomness consumed are identical to those of
 //! row-by-row execution.
 //!
-//! Each distinct cell is interpreted once per dictionary code. That work depends on the table's cells, never on the
-//! outcome of a condition, and no part of a file is skipped because its rows cannot match.
+//! Each distinct cell is interpreted once per dictionary code. To keep the running time from revealing which rows
+//! match, that work never depends on the outcome of a condition, and even parts of a file whose rows cannot match are
+//! read.
 
 use rand_core::CryptoRng;
 
@@ -19,7 +20,8 @@ use crate::source::{Batch, Table};
 struct DecodedColumns {
     values: Vec<Vec<CellValue>>,
     counts: Vec<Vec<Counts>>,
-    /// Per code, the person's key (`None` without an identifier) and the person, who is looked up on first use.
+    /// For each dictionary code of the person column: the person's key (`None` if the cell has no identifier), and the
+    /// person's `PersonRef` (`None` until it is first needed).
     person_keys: Vec<(Option<PersonKey>, Option<PersonRef>)>,
 }
 

@@ -1,6 +1,6 @@
 //! Tests that per-person row sampling is bounded, uniform and independent of other persons.
 //!
-//! Sums are fixed-point with 4 grid steps per unit, so counts are scaled by 4 and squared norms by 16. Test rows have
+//! Sums are fixed-point numbers with a step of 1/4, so counts are scaled by 4 and squared norms by 16. Test rows have
 //! the columns `who,port,x,y`.
 
 use proptest::prelude::*;
@@ -73,7 +73,7 @@ fn sampling_is_uniform_over_rows_or_distinct_cells() {
             }
         }
     }
-    // The value is sampled with its row. The bounds scale 0, 4 and 8 to -1, 0 and 1.
+    // The sum of `x` must use the value of the sampled row. The bounds scale 0, 4 and 8 to -1, 0 and 1.
     let spec = QuerySpec { groups: Vec::new(), ..person_level_query(1, vec![mean]) };
     let table =
         ["p,a,0,0", other_persons_rows[0], "p,a,4,0", "p,a,8,0", "p,a,,0", other_persons_rows[1]];
@@ -84,7 +84,7 @@ fn sampling_is_uniform_over_rows_or_distinct_cells() {
         // row.
         let at = match sums[..] {
             [8, 4, -4] => 3,
-            // Subtract the other person's contribution, whose rows are all -1.
+            // Subtract the contribution of person q, whose scaled `x` is -1 in every row.
             [8, 0, x] => ((x + 8) / 4) as usize,
             _ => panic!("{sums:?}"),
         };
@@ -127,7 +127,9 @@ proptest! {
     }
 }
 
-/// One person can contribute to each of several mutually exclusive tables, and to as many cells as exist.
+/// One person can reach the row limit in each of several tables of sums whose filters are mutually exclusive. In a
+/// distinct-person count, the number of cells that a person affects is at most the smaller of the row limit and the
+/// table's number of cells.
 #[test]
 fn person_level_sensitivity_bound_is_tight() {
     let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };

@@ -196,7 +196,7 @@ impl Records {
         Ok(Report { first_problem, ..report })
     }
 
-    /// Validates the table's structure and that it has the columns that the mapping reads. Returns the number of rows.
+    /// Checks that the table is well formed and has every column that the mapping reads. Returns the number of rows.
     ///
     /// # Errors
     /// [`DataError`] with the line of the problem.
@@ -239,8 +239,8 @@ impl Records {
             return check(MappedTable::new(table, &self.mapping));
         }
         MappedTable::new(self.open()?, &self.mapping).select(&columns).map_err(with_file)?;
-        // Reject a file at this point if none of its columns can be read, such as Parquet with an unsupported
-        // compression.
+        // Reject a file at this point if none of its columns can be read, as in a Parquet file with an unsupported
+        // compression codec.
         let mut table = self.open()?;
         if let Some(names) = table.names() {
             select_all(table.as_mut(), names).map_err(with_file)?;
@@ -254,8 +254,8 @@ impl Records {
         Ok(table.with_person_column(spec.person_column.as_deref()))
     }
 
-    /// Surveys a file for its structure, column formats and row count, or a folder for its unusable files. External
-    /// sources give empty findings.
+    /// Detects a file's structure, column formats and row count. For a folder of texts or images, finds the unusable
+    /// files. External sources give empty findings.
     ///
     /// # Errors
     /// If the file or folder cannot be read, or no file of a folder can be used.
@@ -271,8 +271,8 @@ impl Records {
             return Ok(Findings::default());
         }
         if !self.mapping.has_detected_format() {
-            // The mapping stores no detected format, so keep only its delimiter and quoting, and detect the header and
-            // multi-line cells from the file.
+            // The mapping stores no detected format, so keep only the delimiter and quoting that it declares, and
+            // detect the header and multi-line cells from the file.
             let CsvDialect { delimiter, quoting, .. } = options.csv;
             options.csv = CsvDialect { delimiter, quoting, ..CsvDialect::default() };
         }
@@ -281,8 +281,8 @@ impl Records {
         survey(table.as_mut(), &self.mapping.missing()).map_err(|e| e.with_file(&self.path))
     }
 
-    /// If the mapping names no worksheet or archive member, one is selected automatically. Returns the mapping section
-    /// that stores this choice.
+    /// Returns the mapping section that stores the automatically selected worksheet or archive member, for a mapping
+    /// that names neither.
     ///
     /// # Errors
     /// If the file cannot be opened, or has several tables.

@@ -12,7 +12,7 @@ use tributary_value::{matching, number};
 pub enum Cell<'a> {
     /// Null, or an empty text.
     Missing,
-    /// Trimmed, non-empty text. It is UTF-8 unless the file is not.
+    /// Trimmed, non-empty text. It may be invalid UTF-8 if the file contains invalid UTF-8.
     Text(&'a [u8]),
     /// A whole number.
     Integer(i64),
@@ -204,7 +204,8 @@ impl Row {
         matches!(self.cells.get(at), Some(StoredCell::InvalidDate))
     }
 
-    /// Marks a number as 32-bit if it equals the 32-bit source cell from which it was derived.
+    /// Marks the cell `at` as a 32-bit float if its source, the cell `position` of `from`, is a 32-bit float with the
+    /// same value.
     pub fn keep_precision(&mut self, at: usize, from: &Self, position: usize) {
         if let (Some(StoredCell::Real(value)), Some(StoredCell::Single(source_value))) =
             (self.cells.get(at), from.cells.get(position))
@@ -328,7 +329,8 @@ impl<'a> Cell<'a> {
         }
     }
 
-    /// Returns whether the cell is a non-finite number, such as the result of an invalid mapping expression.
+    /// Returns whether the cell is a non-finite number, as it is when a mapping expression's value is undefined for
+    /// this row.
     pub fn is_invalid(self) -> bool {
         matches!(self, Self::Real(value) if !value.is_finite())
     }

@@ -26,7 +26,7 @@ pub trait Table {
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError>;
 
     /// Reads the next rows as a column batch, which is an optional fast path. Returns `false` when there are no more
-    /// batches. Any remaining rows then come from [`Table::next`], which must not be called earlier. Of the table's
+    /// batches. Only then may the caller switch to [`Table::next`], which returns any remaining rows. Of the table's
     /// [`Notes`], only the counts of filtered and blank rows include the rows that were read in batches.
     ///
     /// # Errors
@@ -104,8 +104,8 @@ pub struct Structure {
     /// An alternative number of lines above a CSV file's header, if removing a single row would make header detection
     /// choose that number.
     pub other_lines_above: Option<usize>,
-    /// The encoding of JSON lines or fixed-width text, which have no header, so that the bytes from which the encoding
-    /// is detected belong to a data row.
+    /// The encoding of JSON lines or fixed-width text. These formats have no header, so the encoding is detected from a
+    /// data row.
     pub encoding: Option<&'static encoding_rs::Encoding>,
     /// The columns of a folder of Parquet files.
     pub columns: Option<Vec<String>>,

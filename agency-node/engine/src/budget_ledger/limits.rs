@@ -28,8 +28,8 @@ pub struct BudgetLimit {
     #[serde(default)]
     pub unit: ProtectedUnit,
     /// Fraction of delta that is withheld from the conversion to epsilon. It covers the delta terms that do not come
-    /// from noise: the sampler's statistical distance, the failure of masking or of a probabilistic bound, and the
-    /// cryptographic advantage.
+    /// from noise: the sampler's statistical distance, the probability that masking fails or that randomised rounding
+    /// exceeds the sensitivity bound, and the cryptographic advantage.
     #[serde(default = "smallest_kept")]
     pub kept: f64,
 }
@@ -61,7 +61,8 @@ pub struct BudgetStatus {
     pub share: f64,
     /// Fraction of the withheld delta (see `BudgetLimit::kept`) that jobs have consumed, from 0 to 1.
     pub delta_share: f64,
-    /// Whether exact sums were released (mode `none`), so that these numbers are not a bound.
+    /// Whether exact sums were released (mode `none`), in which case the epsilons in this status do not bound the
+    /// privacy loss.
     pub unprotected: bool,
     /// Whether the budget is treated as fully spent because ledger entries were lost.
     pub written_off: bool,

@@ -18,7 +18,7 @@ pub enum ApprovalError {
     #[error("the approval is by {0}, who is not registered here as a data steward")]
     UnknownSteward(String),
     /// The policy does not let the data steward approve jobs on the dataset.
-    #[error("{steward} may not approve jobs on {dataset} by this agency's policy")]
+    #[error("{steward} may not approve jobs on {dataset} under this agency's policy")]
     NotEntitled {
         /// The steward who approved.
         steward: String,
@@ -140,7 +140,7 @@ pub struct UnreadableCard {
     pub problem: CardError,
 }
 
-/// A text that cannot be the name of a data steward.
+/// A string that is not a valid data steward name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid steward name: use 1 to {MAX_NAME} letters, digits and . _ @ -")]
 pub struct InvalidName(pub String);

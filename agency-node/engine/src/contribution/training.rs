@@ -1,4 +1,5 @@
-//! The training round: a sample's clipped gradients, or the model update from local training.
+//! The contribution to a training round: the sum of the sampled records' clipped gradients, or the model update from
+//! local training.
 
 use rand_core::RngCore as _;
 use tributary_job::spec::{LocalSpec, OptimiserKind};
@@ -19,8 +20,8 @@ impl Contribution for Training {
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         let RoundInput { operation, job, data, persons, unit_count: units, state, .. } = *input;
         let sample: Vec<u32> = match (&operation.local, operation.release()) {
-            // Local training with differential privacy has the agency as its privacy unit, so the agency trains on all
-            // its records.
+            // Local training with differential privacy has the agency as its privacy unit, so the agency does not
+            // sample, and trains on all records that are not held out.
             (Some(_), Some(_)) => input.retain_release_subset((0..units as u32).collect()),
             _ => input.sample()?,
         };
@@ -53,8 +54,8 @@ impl Contribution for Training {
         let content = match plan.calibration() {
             Some(_) => "; the last rounds sum labels and prediction errors to calibrate the model",
             None if plan.sums_histograms() => {
-                "; its exact histograms by leaf and column can show the approximate feature values of a record that \
-                 is alone in a leaf"
+                "; the sum over all agencies holds exact histograms by leaf and column, which can show the \
+                 approximate feature values of a record that is alone in a leaf"
             }
             None => "",
         };

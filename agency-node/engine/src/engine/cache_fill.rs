@@ -1,11 +1,11 @@
-//! Fills a trainer's cache of records in table order, so that the cache's contents do not depend on which records the
-//! rounds sample.
+//! Fills a trainer's per-record cache of frozen-layer outputs in table order, so that the cache's contents do not
+//! depend on which records the rounds sample.
 //!
 //! If sampled records were cached when they are first drawn, a round's duration would show how many of them earlier
 //! rounds have drawn. Filling the whole cache before the first round could take longer than the aggregator waits for a
-//! job to be accepted. So each sampled round first caches as many further rows as it computes gradients for, until the
-//! table ends or the cache is full. The function [`padding`](crate::contribution::padding) pads the numbers of cached
-//! and uncached rows separately.
+//! job to be accepted. So each round that samples records first caches the next rows of the table, as many as the
+//! padded sample size, until the table ends or the cache is full. The module [`padding`](crate::contribution::padding)
+//! pads the numbers of cached and uncached rows separately.
 
 use tributary_data::Dataset;
 use tributary_job::{ModelState, OperationPlan};
@@ -25,7 +25,7 @@ pub(super) struct CacheFill {
     rows: usize,
     /// Whether the cache has rejected further rows for lack of space.
     is_full: bool,
-    /// Number of cache entries after the last call, used to detect a restart of the trainer.
+    /// Number of cache entries after the last call of `advance`, used to detect a restart of the trainer.
     entries: u64,
 }
 
@@ -54,7 +54,7 @@ impl CacheFill {
             let next = end.min(self.rows + ROWS_PER_CALL);
             let rows: Vec<u32> = (self.rows as u32..next as u32).collect();
             // A forward pass would be cheaper than computing gradients, but it may truncate texts differently and so
-            // cache other values.
+            // cache values that differ from those that training needs.
             clipped_gradients(operation, None, data, trainer, state, &rows)?;
             let rejected = status.rejected;
             status = trainer.cache_status()?.unwrap_or_default();

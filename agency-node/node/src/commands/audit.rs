@@ -32,12 +32,13 @@ pub enum Audit {
         /// The agency's public signing key in hex, for an auditor who has no data directory.
         #[arg(long, value_name = "HEX", requires = "file")]
         key: Option<String>,
-        /// Also check that the log contains this previously printed head (its length and last hash at that time).
+        /// Also check that the log contains this head, which was printed earlier. A head is the log's number of entries
+        /// and the hash of its last entry at that time.
         #[arg(long, value_name = "LENGTH:HASH")]
         head: Option<String>,
     },
-    /// Continue an audit log whose latest entries are permanently lost, and record the gap in it. The daemon must be
-    /// stopped.
+    /// Record a gap in an audit log whose latest entries are permanently lost, so that events can be appended again.
+    /// The daemon must be stopped.
     Recover {
         #[command(flatten)]
         dir: DataDirArg,
@@ -97,7 +98,8 @@ impl Audit {
                 let at = context::now(&storage).await?.0;
                 let lost = storage.record_gap(&at, &reason, &audit::describe_account()).await?;
                 println!(
-                    "the audit log continues; it records the loss of its latest entries, up to the former head {}:{}",
+                    "events can be appended to the audit log again; a gap was recorded for the lost entries, which \
+                     ended at head {}:{}",
                     lost.length, lost.hash
                 );
                 Ok(())

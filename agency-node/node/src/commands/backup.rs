@@ -30,7 +30,7 @@ use crate::state::storage::{self, Storage, StorageError};
 use crate::state::{audit, halt};
 
 /// Why jobs end when a backup is restored: the cause that is stored with each job, and the explanation that is printed
-/// for each job. In the audit log, "put back" means restored.
+/// for each job. The restore itself is recorded in the audit log with the outcome "put back".
 const RESTORE_END_REASONS: (&str, &str) =
     ("a backup was restored", "backups do not contain the job's keys");
 
@@ -45,8 +45,8 @@ pub enum Backup {
         /// The file to create; only its owner can read it.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// Include the secret keys and the certificate. Anyone with such a file can act as this agency;
-        /// protect it like the keys themselves.
+        /// Include the secret keys and the certificate. Anyone with such a backup can act as this agency; protect it
+        /// like the keys themselves.
         #[arg(long)]
         with_keys: bool,
     },
@@ -69,11 +69,12 @@ pub enum Backup {
 /// How to account for charges made after the backup.
 #[derive(Debug, Default, clap::Args)]
 pub struct LaterCharges {
-    /// The newest export of the budget ledger (`agency-node budget export`), kept outside this machine: its entries
-    /// that the backup lacks are restored too.
+    /// The newest export of the budget ledger (`agency-node budget export`), which you keep outside this machine.
+    /// Ledger entries that are in the export but not in the backup are restored too.
     #[arg(long, value_name = "BOOK.jsonl", conflicts_with = "write_off")]
     book: Option<PathBuf>,
-    /// Treat every budget as spent. Use this if there is no export from after the last job.
+    /// Treat every privacy budget as fully spent. Use this if you have no export of the budget ledger that was made
+    /// after this node's last job.
     #[arg(long)]
     write_off: bool,
 }
@@ -290,8 +291,8 @@ async fn reconcile_ledger(
     Ok(None)
 }
 
-/// Imports the entries by which an export extends this ledger. An identical export confirms that the ledger is up to
-/// date.
+/// Imports the entries that an export has beyond the end of this ledger. An identical export confirms that the ledger
+/// is up to date.
 async fn catch_up_from_export(dir: &DataDir, storage: &Storage, file: &Path) -> anyhow::Result<()> {
     let (exported, local_lines) = (ledger::read_lines(file)?, storage.ledger_lines().await?);
     ensure!(!exported.is_empty(), "{} is empty", file.display());

@@ -20,8 +20,8 @@ use crate::state::storage::{Change, PasskeyRow};
 pub enum Steward {
     /// Create a key for a data steward and register the public key.
     ///
-    /// The key file belongs to the steward: keep it where nobody else can read it, not in the
-    /// node's directory. What stewards may approve is in the policy, under approval.stewards.
+    /// The key file belongs to the steward: keep it where nobody else can read it, not in the node's directory. The
+    /// policy's approval.stewards lists the datasets for which each steward may approve requests.
     Add {
         #[command(flatten)]
         dir: DataDirArg,
@@ -37,15 +37,15 @@ pub enum Steward {
         key: Option<PathBuf>,
         #[command(flatten)]
         passphrase: Passphrase,
-        /// Do not encrypt the key file; only its owner can read it.
+        /// Do not encrypt the key file. File permissions still let only its owner read it.
         #[arg(long, conflicts_with_all = ["passphrase_file", "public"])]
         no_passphrase: bool,
-        /// Register a key that was made elsewhere (`steward key`): the public key in hex.
+        /// Register this public key, in hex as `steward key` prints it, instead of creating a key file.
         #[arg(long, value_name = "HEX", conflicts_with = "passphrase_file")]
         public: Option<String>,
         /// Register the passkey that the steward has created at the desk (the stewards' web interface). Get the
-        /// passkey's fingerprint from the steward, in person or by telephone: the agency's sign-in alone does not show
-        /// whose passkey it is.
+        /// passkey's fingerprint from the steward, in person or by telephone: an administrator of the agency's identity
+        /// provider could sign in as the steward and create a passkey.
         #[arg(long, value_name = "FINGERPRINT", conflicts_with_all = ["key", "public", "passphrase_file", "no_passphrase"])]
         passkey: Option<String>,
     },
@@ -59,19 +59,21 @@ pub enum Steward {
         key: PathBuf,
         #[command(flatten)]
         passphrase: Passphrase,
-        /// Do not encrypt the key file; only its owner can read it.
+        /// Do not encrypt the key file. File permissions still let only its owner read it.
         #[arg(long, conflicts_with = "passphrase_file")]
         no_passphrase: bool,
     },
     /// List the registered stewards and what the policy lets each approve.
     List(ListingArgs),
-    /// Remove a steward. Every approval that they gave becomes void at once, and stays so if they are registered again.
+    /// Remove a steward. Every approval that they gave becomes void at once, and stays void if the steward is
+    /// registered again.
     Remove {
         #[command(flatten)]
         dir: DataDirArg,
         /// The steward.
         name: String,
-        /// Remove only the passkey and the approvals that it has signed. A key file stays registered.
+        /// Remove only the steward's passkey, and void the approvals that it has signed. If the steward also has a key
+        /// file, that key stays registered.
         #[arg(long)]
         passkey: bool,
     },

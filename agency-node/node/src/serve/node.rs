@@ -85,8 +85,9 @@ impl Node {
         Self::wait_and_reopen(settings, (Some(storage), error), outage, metrics_and_stop).await
     }
 
-    /// Reopens the node after a command has released its lock on the data directory. It waits for the disk and policy
-    /// as [`Self::recover`] does, since no shutdown was requested.
+    /// Reopens the node after a command has released its lock on the data directory. If the disk is unwritable or the
+    /// policy is unusable, it waits as [`Self::recover`] does instead of failing, because the daemon was not asked to
+    /// stop.
     ///
     /// # Errors
     /// Returns any other failure to open the node.
@@ -304,8 +305,8 @@ mod tests {
         let damaged = || anyhow::Error::from(StorageError::Corrupt("book".into()));
         let ended = node.recover(&settings, damaged(), &mut outage, (&metrics, &mut stop)).await;
         assert!(ended.err().unwrap().to_string().contains("restore the database from a backup"));
-        // The database was closed cleanly and can be reopened. Testing a full disk needs a separate file system, which
-        // the end-to-end tests have.
+        // The database was closed cleanly and can be reopened. A full disk is covered by the end-to-end tests, because
+        // it needs a separate file system.
         let node = Node::open(&settings).await.unwrap();
         node.storage.close().await;
     }

@@ -42,7 +42,7 @@ use crate::stop::{ShutdownSignal, Stop, immediate_stop_requested, stop_requested
 /// writes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After this long without a job message, none is assumed to be in flight.
+/// After this long without a job message, the node assumes that no job message is in flight.
 const IDLE_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// Time allowed for the last frames when a session closes.
@@ -53,8 +53,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum SessionEnd {
     /// The connection is gone; try again.
     Lost(String),
-    /// The aggregator or a proxy in between refuses the session until the operator of that aggregator or proxy acts. An
-    /// immediate retry is useless but harmless.
+    /// The aggregator or a proxy refuses the session, and will do so until its operator acts. Retrying before then is
+    /// useless but harmless.
     Refused(String),
     /// This node must not reconnect until its operator acts. The halt is durable: see [`crate::state::halt`].
     Halted(String),
@@ -162,9 +162,9 @@ async fn read_close_reason(
                 return classify_refusal(&refused, storage).await.map(Some);
             }
             Ok(ToNode::KnownLedger(reported_ledger)) => {
-                let marks = HeadHasher::load(storage).await?;
+                let hasher = HeadHasher::load(storage).await?;
                 if let Some(why) =
-                    halt::check(storage, &marks, reported_ledger, own_entries).await?
+                    halt::check(storage, &hasher, reported_ledger, own_entries).await?
                 {
                     return Ok(Some(SessionEnd::Halted(why)));
                 }
@@ -282,9 +282,11 @@ async fn exchange_frames(
             ToNode::Refused(refused) => Some(refused.clone()),
             ToNode::KnownLedger(reported_ledger) => {
                 gate.write_all(storage).await?;
-                let (marks, own) =
+                let (hasher, own_entries) =
                     (HeadHasher::load(storage).await?, engine.ledger().head().length);
-                if let Some(why) = halt::check(storage, &marks, *reported_ledger, own).await? {
+                if let Some(why) =
+                    halt::check(storage, &hasher, *reported_ledger, own_entries).await?
+                {
                     return Ok(SessionEnd::Halted(why));
                 }
                 gate.reported_head.mark_checked();

@@ -29,7 +29,7 @@ pub struct OperatorState {
     policy: PolicyWatcher,
     /// Why there is no policy.
     policy_problem: Option<String>,
-    /// The datasets as the engine has them.
+    /// The database rows of the datasets that the engine was last given.
     pub(super) datasets: Vec<DatasetRow>,
     /// The retired and withdrawn datasets. It also tracks every other change that requires a new hello frame.
     pub(super) retired_datasets: RetiredDatasets,
@@ -72,7 +72,7 @@ impl OperatorState {
         &mut self.clock
     }
 
-    /// Why no job runs here: the policy's file is gone or cannot be used.
+    /// Returns the problem if the policy file is missing or unusable, in which case no job runs at this node.
     pub fn policy_problem(&self) -> Option<&str> {
         self.policy_problem.as_deref()
     }

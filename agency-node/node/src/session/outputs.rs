@@ -1,6 +1,6 @@
 //! Processes the engine's outputs in order, persisting before sending.
 //!
-//! All writes that must precede a frame form one transaction, and those that [may wait](Write::is_deferrable) join the
+//! All writes that must precede a frame form one transaction, and writes that [may wait](Write::is_deferrable) join the
 //! next transaction. A round therefore takes two transactions: one for the updated key-epoch secret and the previous
 //! round's deferred writes, and one for the privacy budget charge.
 
@@ -28,7 +28,8 @@ pub(crate) async fn process_outputs(
     for output in outputs {
         match output {
             Output::Send(frame) => {
-                // An aggregator that does not read may block this send for long, so flush the deferred writes first.
+                // An aggregator that does not read may block this send for a long time, so flush the deferred writes
+                // first if the queue is full.
                 match to_server.capacity() {
                     0 => gate.write_all(storage).await?,
                     _ => gate.write_due(storage).await?,
@@ -78,7 +79,7 @@ fn handle_local_output(gate: &mut Gate, now: &Now, output: Output) {
     }
 }
 
-/// Sends a frame. This blocks while the aggregator is not reading, until an immediate stop is requested.
+/// Sends a frame. This blocks while the aggregator is not reading, unless the daemon is asked to stop immediately.
 pub(super) async fn send(
     to_server: &mpsc::Sender<NodeFrame>,
     frame: FromNode,

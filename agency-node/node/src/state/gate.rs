@@ -15,8 +15,8 @@ use crate::state::audit::Event;
 use crate::state::halt::{HeadHasher, ReportedHead};
 use crate::state::storage::{DurableStore, StorageError, Write};
 
-/// Maximum number of deferred writes. One round defers the ledger entry that marks its upload as sent, a checkpoint,
-/// its state and an audit event. The limit keeps an aggregator from exhausting the node's memory.
+/// Maximum number of deferred writes. One round defers four: a checkpoint, the model state, an audit event, and the
+/// ledger entry that marks the upload as sent. The limit keeps an aggregator from exhausting the node's memory.
 const MAX_DEFERRED_WRITES: usize = 4;
 
 /// Tracks which writes are durable. After a storage error, both the gate and the engine must be rebuilt from durable
@@ -57,8 +57,8 @@ pub struct NotCharged(String);
 
 impl Gate {
     /// Creates a gate that also reports the ledger's head to the aggregator.
-    pub fn new(marks: HeadHasher) -> Self {
-        Self { reported_head: ReportedHead::new(marks), ..Self::default() }
+    pub fn new(head_hasher: HeadHasher) -> Self {
+        Self { reported_head: ReportedHead::new(head_hasher), ..Self::default() }
     }
 
     /// Queues a state change for the next transaction.
@@ -123,7 +123,7 @@ impl Gate {
         }
     }
 
-    /// Checks that an upload was charged. The same bytes may be sent again.
+    /// Checks that an upload was charged. Resending the same upload needs no new charge.
     ///
     /// # Errors
     /// Fails if no charge for the upload's attempt is durable.

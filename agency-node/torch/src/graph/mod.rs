@@ -100,7 +100,8 @@ impl GraphTrainer {
         let batching = BatchingSpec {
             name: format!("{model:?}"),
             microbatch: model.microbatch,
-            // No microbatch size is excluded, because the interpreter pads each record's values to whole SIMD blocks.
+            // The value 0 disables the check that a microbatch fills whole SIMD blocks. The check is unnecessary here,
+            // because the interpreter pads each record's values to whole blocks.
             row_size_divisor: 0,
         };
         let core = TrainerCore::new(network, parameters, batching, &model.layout(inputs, outputs))?;

@@ -1,7 +1,7 @@
-//! Named parameters of a network, frozen or trainable, and their flat order.
+//! Named parameters of a network, frozen or trainable, and their order in the flat parameter vector.
 //!
-//! They never carry `requires_grad`: gradients come from the [`Tape`](super::Tape). Initial values are a public
-//! function of a seed and do not use libtorch's random number generators.
+//! The parameter tensors never have `requires_grad` set: gradients come from the [`Tape`](super::Tape). Initial values
+//! are a public function of a seed and do not use libtorch's random number generators.
 
 use tch::{Device, Kind, Tensor};
 
@@ -152,7 +152,7 @@ impl Parameters {
         Ok(())
     }
 
-    /// Initialises a parameter from `origin`. The flat vector then stores its difference from `origin`.
+    /// Initialises a parameter from `origin`. The flat vector then stores the parameter's value minus `origin`.
     ///
     /// # Errors
     /// A tensor of the wrong shape or data type, or a failure of libtorch.
@@ -225,12 +225,12 @@ impl Parameters {
     /// A parameter's values.
     ///
     /// # Errors
-    /// An id of another network.
+    /// An ID that is out of range, and so belongs to another network.
     pub fn value(&self, id: ParameterId) -> Result<&Tensor, PerSampleError> {
         self.entries.get(id.0).map(|entry| &entry.value).ok_or_else(unknown_parameter)
     }
 
-    /// Whether a parameter is trained; false for an id of another network.
+    /// Whether a parameter is trained; false for an ID that is out of range.
     pub fn is_trainable(&self, id: ParameterId) -> bool {
         self.entries.get(id.0).is_some_and(|entry| entry.trainable)
     }
@@ -330,7 +330,7 @@ fn mix(value: u64) -> u64 {
     value ^ (value >> 31)
 }
 
-/// Value number `i` of a stream, uniform in `[-1, 1)`.
+/// Returns value number `i` of the pseudorandom sequence with the seed `stream`. The values are uniform in `[-1, 1)`.
 fn uniform_value(stream: u64, i: u64) -> f64 {
     // The top 53 bits, divided by 2^52, are uniform in [0, 2).
     let bits = mix(stream.wrapping_add(i.wrapping_mul(0x9e37_79b9_7f4a_7c15))) >> 11;
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn initial_values_depend_on_seed_and_place_and_fill_their_range() {
+    fn initial_values_are_uniform_and_depend_on_seed_and_parameter_index() {
         let initial_values = |seed| {
             let mut p = Parameters::new(Kind::Float, seed);
             p.add("a", &[1000], Init::Uniform(0.5)).unwrap();

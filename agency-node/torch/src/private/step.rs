@@ -1,8 +1,7 @@
 //! One training step: the sum of the privacy units' gradients over any number of input rows (training examples), with
 //! or without clipping each gradient.
 //!
-//! Memory use depends on the microbatch size and not on the number of rows. The privacy unit selects one of two
-//! methods.
+//! Memory use depends on the microbatch size and not on the number of rows. The method depends on the privacy unit.
 //!
 //! If **each row is a unit**, one backward pass serves a whole microbatch of fixed shape. A row's gradient must be
 //! bit-identical regardless of its position in the microbatch and of the other rows' values. That is a property of the
@@ -211,8 +210,8 @@ mod tests {
     #[test]
     fn float_error_is_within_the_planned_bound() {
         assert!(float_error(10_000) < 1e-7 && float_error(1) > 0.0);
-        // A node passes at most `SUM_GROUP_ROWS` rows per call, and its planned error bound must cover one call's
-        // error.
+        // A node passes at most `SUM_GROUP_ROWS` rows per call, and the node's bound on the rounding error
+        // (`table_float_error`) must cover that of one call.
         assert!(float_error(SUM_GROUP_ROWS) <= table_float_error(SUM_GROUP_ROWS));
     }
 }

@@ -1,4 +1,4 @@
-//! The tape, which records operations that have parameters, with their inputs.
+//! The tape records each operation that has trainable parameters, together with its input and output.
 //!
 //! Layers and networks are written against the methods here and in [`super::nn`]; operations without parameters are
 //! plain tensor operations. This module is independent of gradient norms and privacy units.
@@ -229,7 +229,8 @@ impl<'a> Tape<'a> {
         self.records
     }
 
-    /// The leaves of [`Tape::differentiable`] for the trainable parameters, in their order.
+    /// Returns the autograd leaves of a [`Tape::differentiable`] pass: one per trainable parameter, in the parameters'
+    /// order.
     pub(crate) fn leaves(&self) -> Vec<Tensor> {
         match &self.mode {
             Mode::Differentiable(leaves) => {

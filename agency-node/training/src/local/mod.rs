@@ -1,7 +1,8 @@
-//! Non-private training on local records, as used by the pooled and single-agency baselines.
+//! Non-private training on local records, for a node's local steps in a federated round, and for the pooled and
+//! single-agency baselines.
 //!
-//! Nothing here clips or adds noise, so its result must not leave an agency. Training is deterministic for a given seed
-//! and trainer.
+//! Nothing here clips or adds noise, so the caller must apply the protection that the job requires before a result
+//! leaves an agency. Training is deterministic for a given seed and trainer.
 
 mod steps;
 
@@ -67,8 +68,8 @@ pub struct Correction<'a> {
     pub steps: u32,
 }
 
-/// Trains on the union of the sources from `initial` and returns the parameters. With no records
-/// or no epochs these are the initial ones.
+/// Trains on the records of all sources, starting from the parameters `initial`, and returns the trained parameters.
+/// With no records or no epochs, returns `initial` unchanged.
 ///
 /// # Errors
 /// As [`Trainer::gradient_sum`]; [`TrainerError::NonFinite`] means that the model diverged.
@@ -199,7 +200,7 @@ impl OptimiserState {
 }
 
 /// Shuffles with the Fisher-Yates algorithm. Each index is drawn from `0..n` as `(word * n) >> 64` for a random 64-bit
-/// `word`, with a bias below `n / 2^64`. That suffices for a baseline, but must not be used for privacy.
+/// `word`, with a bias below `n / 2^64`. That suffices for ordering batches, but must not be used for privacy.
 fn shuffle<T>(items: &mut [T], rng: &mut ChaCha20Rng) {
     for i in (1..items.len()).rev() {
         let wide = u128::from(rng.next_u64()) * (i as u128 + 1);
@@ -294,7 +295,7 @@ mod tests {
         );
     }
 
-    /// The correction is added to the mean gradient for exactly the given number of steps, and shifts each in
+    /// The correction is added to the mean gradient for exactly the given number of steps, and shifts each step in
     /// proportion to the learning rate.
     #[test]
     fn a_correction_shifts_every_step_and_fixes_their_number() {

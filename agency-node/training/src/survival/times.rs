@@ -16,13 +16,13 @@ const MIN_EXPECTED_EVENTS: f64 = 1e-6;
 pub(crate) struct SurvivalTimes(Intervals);
 
 impl SurvivalTimes {
-    /// Creates the intervals from their ends. Returns `None` for jobs without a survival target, which have no
+    /// Creates the intervals from their end times. Returns `None` for jobs without a survival target, which have no
     /// intervals.
     pub(crate) fn new(ends: &[f64]) -> Option<Self> {
         Intervals::new(ends).map(Self)
     }
 
-    /// Estimates the baseline hazard of each interval from the labels.
+    /// Estimates each interval's baseline hazard, in expected events per interval, from the labels.
     pub(crate) fn estimate_baseline(&self, labels: &[f32]) -> Vec<f32> {
         // Start each interval with a prior of half an event in one interval of exposure, which keeps every hazard
         // positive.

@@ -89,7 +89,8 @@ impl Archive {
             println!("{} archived", format_count(archived.len(), "job"));
             if !archived.is_empty() {
                 println_hint!(
-                    "keep {} safe: new backups do not contain these jobs' evidence. `simulate verify FOLDER` checks a job",
+                    "keep {} safe: new backups do not contain these jobs' evidence. `simulate verify FOLDER` checks \
+                     one job's subdirectory",
                     self.out.display()
                 );
             }
@@ -98,8 +99,7 @@ impl Archive {
         Ok(())
     }
 
-    /// Returns the selected jobs, newest first, so that a job that starts from another job's model is archived before
-    /// that job.
+    /// Returns the selected jobs, newest first, so that each job is archived before the job whose model it continues.
     async fn select(&self, store: &Store) -> anyhow::Result<Vec<String>> {
         let mut requested_ids = BTreeSet::new();
         for name in &self.jobs {

@@ -1,5 +1,6 @@
 //! Tests that job files which omit newer settings get defaults compatible with older nodes, aggregators and earlier
-//! jobs. The version numbers 11 to 13 are manifest versions.
+//! jobs. Versions here are manifest versions. From version 12, nodes account separately for held-out and training
+//! records, so evaluation and training can each use the job's whole epsilon.
 
 use std::collections::BTreeMap;
 
@@ -202,7 +203,7 @@ async fn continued_trees_keep_the_method_of_the_earlier_job() {
 }
 
 #[test]
-fn limit_of_1000_trees_suffices_for_a_wide_table() {
+fn default_trees_per_round_of_a_wide_table_fits_an_explicit_tree_count() {
     let column = |i| {
         format!("[[data.features]]\nkind = \"numeric\"\ncolumn = \"c{i}\"\nmin = 0.0\nmax = 1.0\n")
     };

@@ -75,7 +75,7 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
         format!("operations {}", list(&limits.operations)),
     ];
     allowed.extend(limits.exact_analyses.then(|| "analyses without noise".to_owned()));
-    allowed.extend(limits.agency_effects.then(|| "agency effects".to_owned()));
+    allowed.extend(limits.agency_effects.then(|| "regressions with a term per agency".to_owned()));
     allowed
         .extend(limits.project_required.then(|| "only jobs that belong to a project".to_owned()));
     lines.push(("allows", allowed.join("; ")));
@@ -106,7 +106,8 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     lines
 }
 
-/// Summarises the most commonly reached limits in one line.
+/// Summarises in one line the limits that jobs most often exceed: epsilon, delta, rounds and the minimum number of
+/// agencies in a sum.
 pub fn summary(limits: &Limits) -> String {
     if !limits.allows_dataset {
         return "the policy allows no job on this dataset".to_owned();

@@ -3,8 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The kinds of notification that the aggregator sends, by their names in `[[follow]]`. The first four concern jobs,
-/// `revoked` and `enrolled` concern members, and `withdrawn` concerns a dataset.
+/// The kinds of notification that the aggregator sends, by their names in `[[follow]]`. The first four concern jobs
+/// (`ended` means completed successfully), `revoked` and `enrolled` concern members of the federation, and `withdrawn`
+/// concerns a dataset. `certificate-ends` warns that a certificate expires soon.
 pub const NOTICE_KINDS: [&str; 14] = [
     "waits",
     "ended",
@@ -26,9 +27,10 @@ pub const NOTICE_KINDS: [&str; 14] = [
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct NoticesConfig {
-    /// Seconds that a job waits: in the queue, for agencies to accept it, or for enough of them to reconnect.
+    /// Seconds that a job must have been waiting before a notification is sent. The job may be waiting in the queue,
+    /// for agencies to accept it, or for enough agencies to reconnect.
     pub waits_seconds: u32,
-    /// Seconds that an agency is disconnected.
+    /// Seconds that an agency must have been disconnected before a notification is sent.
     pub away_seconds: u32,
 }
 

@@ -72,7 +72,7 @@ impl DataDir {
         self.0.join("ca-key.pem")
     }
 
-    /// The key that signs protocol messages, PKCS#8 in hex.
+    /// The path of the key that signs protocol messages. The file holds hex-encoded PKCS#8.
     pub fn signing_key(&self) -> PathBuf {
         self.0.join("signing-key.hex")
     }
@@ -134,7 +134,7 @@ impl DataDir {
         self.store_with(&self.store_settings()?).await
     }
 
-    /// Opens the store that `settings` name.
+    /// Opens the store configured in `settings`.
     ///
     /// # Errors
     /// As [`Self::store`].
@@ -226,8 +226,8 @@ impl DataDir {
         self.open_file().await
     }
 
-    /// Returns the path of the SQLite file, which must exist. A missing file is not recreated, because an empty
-    /// database would list no agencies and would end their running jobs.
+    /// Returns the path of the SQLite file, which must exist. A missing file is not recreated, because with an empty
+    /// database the aggregator would know no agencies, and their running jobs would end.
     fn expect_file(&self) -> anyhow::Result<PathBuf> {
         let path = self.database();
         ensure!(
@@ -239,7 +239,7 @@ impl DataDir {
         Ok(path)
     }
 
-    /// Opens the store that `settings` name, creating an empty one if necessary.
+    /// Opens the store configured in `settings`, creating an empty one if necessary.
     ///
     /// # Errors
     /// As [`Store::open`] or [`Store::create`].

@@ -26,7 +26,7 @@ pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
         return None;
     }
     let note = downgrade_note(
-        &format!("the software of {} is older than the aggregator's", short_list(&older_agencies)),
+        &format!("the software of {} is older", short_list(&older_agencies)),
         spec,
         &limited_spec,
     );
@@ -35,9 +35,9 @@ pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
 }
 
 /// Adds more noise to evaluations if the job may get a manifest version before 12. Under those versions the privacy
-/// costs of evaluations and of training add up, and the extra noise leaves most of the privacy budget to training. A
-/// job that needs no newer version does not wait for an upgrade, so here an agency that has not connected yet counts as
-/// old.
+/// costs of evaluations and of training add up, and the extra noise leaves most of the privacy budget to training. Here
+/// an agency that has not connected yet is assumed to run older software, because a job that can run under an older
+/// version does so instead of waiting for an upgrade.
 pub fn limit_evaluations(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
     let supports_version_12 =
         |name: &&str| versions.get(*name).is_some_and(|v| *v >= Version::TWELVE.number());
@@ -56,8 +56,9 @@ pub fn limit_evaluations(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
     })
 }
 
-/// Charges a job for dropouts and spare attempts (retries of failed rounds) in advance if one of its agencies supports
-/// only that accounting, so that the plan shown to the submitter is the one that runs.
+/// Makes a job reserve privacy budget for spare attempts (retries of failed rounds) and always calibrate its noise for
+/// dropouts, if one of its agencies supports only manifest versions before 13, which always do both. The plan shown to
+/// the submitter is then the one that runs. A job that needs version 13 or later anyway is unchanged.
 pub fn limit_attempts(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) {
     let mut known_versions = spec.agencies.iter().filter_map(|name| versions.get(name));
     let needs_upgrade = Version::minimum_for(spec).adapts_attempts();

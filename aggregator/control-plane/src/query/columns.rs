@@ -202,7 +202,8 @@ pub fn bounds(card: &DatasetCard, name: &str) -> Option<(f64, f64)> {
         (ColumnType::Numbers, Some(number)) => Some((number.min, number.max)),
         (ColumnType::Codes, _) => {
             let values = column.category.iter().flat_map(|category| &category.values);
-            min_max(values.filter_map(|value| parse_code(value)))
+            let values = normalise_decimal_commas(values.map(|value| value.trim()).collect());
+            min_max(values.iter().filter_map(|value| parse_code(value)))
         }
         (ColumnType::Days, _) => {
             days(column).map(|(first, last)| (first.days as f64, last.days as f64))
@@ -233,7 +234,8 @@ impl MergedColumn {
         if let Some(number) = &column.number {
             self.widen(number.min, number.max);
         }
-        // Keep each card's list separately, so that a new agency's spelling does not change the others' values.
+        // Keep each card's list separately, because `merge_value_lists` must know which spellings share a card: `male`
+        // on one card and `Male` on another are one value.
         let values = column.category.iter().flat_map(|category| &category.values);
         let values =
             values.map(|value| value.trim()).filter(|value| value.len() <= MAX_VALUE_BYTES);
@@ -266,8 +268,8 @@ impl MergedColumn {
         merge_value_lists(self.value_lists.iter().map(|list| list.iter().map(String::as_str)))
     }
 
-    /// Returns the type that most cards give. Numeric codes count as numbers, except in the three cases below that
-    /// return `Texts` on a condition.
+    /// Returns the type that most cards give. Numeric codes count as numbers, unless leading zeros, different codes
+    /// with the same numeric value, or other cards that list text suggest a text column.
     fn majority_type(&self) -> ColumnType {
         let count = |column_type| self.type_counts.get(&column_type).copied().unwrap_or(0);
         let (numbers, texts, days) =

@@ -26,7 +26,7 @@ pub enum QueryError {
     Project(OperationError),
 }
 
-/// The aggregator as one user sees it: over gRPC for a command, on the store for the portal.
+/// One user's access to the aggregator. A command uses gRPC, and the portal accesses the store directly.
 pub trait QueryBackend {
     /// The error that the user is shown.
     type Error: From<QueryError>;
@@ -43,8 +43,9 @@ pub trait QueryBackend {
     /// Returns the jobs visible to the user, oldest first.
     fn jobs(&mut self) -> impl Future<Output = Result<Vec<JobStatus>, Self::Error>> + Send;
 
-    /// Returns whether the job, found by the query's derived name, has this specification. Older versions did not
-    /// reserve such names for queries, so an old job can have the name and a different specification.
+    /// Returns whether the job has this specification. The job was found by its name, which is derived from the query.
+    /// Older versions did not reserve such names for queries, so an old job can have the name and a different
+    /// specification.
     fn has_spec(
         &mut self,
         job: &str,
@@ -58,7 +59,7 @@ pub trait QueryBackend {
         spec: &JobSpec,
     ) -> impl Future<Output = Result<String, Self::Error>> + Send;
 
-    /// Called when the query goes into a project that the user did not name.
+    /// Called when the query is assigned to a project that the user did not name.
     fn on_default_project(&mut self, _project: &ProjectStatus) {}
 }
 
@@ -72,8 +73,8 @@ pub struct QueryRequest<'a> {
     pub person: Option<Person>,
     /// A hash prefix of the study under which the query runs.
     pub study: Option<&'a str>,
-    /// The project's name, or the string `"none"` to run outside any project. The default is the study's project or,
-    /// failing that, the user's only project with the dataset.
+    /// The project's name, or the string `"none"` to run outside any project. The default is the study's project.
+    /// Failing that, if exactly one of the user's open projects has the dataset, that project is used.
     pub project: Option<&'a str>,
 }
 
@@ -157,8 +158,8 @@ pub async fn next_step<B: QueryBackend>(
         Reuse::Allowed => backend.jobs().await?,
         Reuse::Never => Vec::new(),
     };
-    // A stored answer costs nothing, so it is looked for before any agency is left out because of its published policy
-    // limits.
+    // A stored answer costs no privacy budget, so look for one before excluding any agency because of its published
+    // policy limits.
     let mut earlier = find_earlier_query(prepared, &jobs);
     while earlier.is_none() && prepared.leave_out_refusing() {
         earlier = find_earlier_query(prepared, &jobs);

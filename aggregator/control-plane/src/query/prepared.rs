@@ -30,9 +30,9 @@ pub const DEFAULT_NOISE: f64 = 20.0;
 pub enum Noise {
     /// The noise multiplier: the noise's standard deviation divided by the sensitivity.
     Multiplier(f64),
-    /// The noise at which a count is accurate to this many rows with 95 % probability.
+    /// The noise at which a count differs from the true count by at most this many rows with 95 % probability.
     CountAccuracy(f64),
-    /// The least noise with which all rounds of an analysis cost this epsilon.
+    /// The least noise with which all rounds of an analysis together cost at most this epsilon.
     Epsilon(f64),
 }
 
@@ -118,8 +118,8 @@ pub struct PreparedQuery {
     pub left_out: Vec<OmittedAgency>,
     /// Notes to show with the answer, one line each.
     pub remarks: Vec<String>,
-    /// The dataset's catalogue entries of the agencies that publish their policy limits. The dataset cards are removed
-    /// from these copies.
+    /// The catalogue entries for this dataset in which an agency publishes its policy limits. The dataset cards are
+    /// removed from these copies.
     pub(super) entries_with_limits: Vec<Entry>,
 }
 
@@ -298,7 +298,7 @@ impl PreparedQuery {
         Ok(self)
     }
 
-    /// Returns the same analysis with the least noise at which it costs this epsilon.
+    /// Returns the same analysis with the smallest noise multiplier that keeps its privacy cost within `epsilon`.
     fn calibrated_for(mut self, epsilon: f64) -> anyhow::Result<Self> {
         let connected = self.connected_agencies();
         self.query.noise_multiplier =
@@ -367,8 +367,8 @@ impl PreparedQuery {
 }
 
 impl PrivacyUnit {
-    /// Returns `Persons` if a person column is named, and otherwise `Rows`. Fails if most cards protect persons and no
-    /// person column is named.
+    /// Returns `Persons` if a person column is named, and otherwise `Rows`. Fails if most cards give the person as the
+    /// privacy unit and no person column is named.
     fn from_cards(
         dataset: &str,
         cards: &[(&Entry, &DatasetCard)],
@@ -378,7 +378,8 @@ impl PrivacyUnit {
         if persons && !has_person_column {
             bail!(
                 "{dataset}: these agencies protect persons and not single rows. Name the column with the person \
-                 identifier (--person COLUMN): it must be the column in their policies; ask their dataset cards' contacts"
+                 identifier (--person COLUMN): it must match `person_columns` in their policies; ask the contacts on \
+                 their dataset cards"
             );
         }
         Ok(if has_person_column { Self::Persons } else { Self::Rows })
@@ -437,9 +438,9 @@ pub(super) fn unknown_table_message(table: &str, catalogue: &[Entry]) -> String 
     let names = catalogue.iter().map(|entry| entry.report.dataset.as_str());
     let suggestion =
         nearest(table, names).map(|suggestion| format!("; did you mean {suggestion}?"));
-    let suggestion = suggestion.unwrap_or_default();
+    let suggestion = suggestion.unwrap_or_else(|| ".".to_owned());
     format!(
-        "no agency has a dataset {table}{suggestion}. `aggregator catalogue search` lists the available datasets"
+        "no agency has a dataset {table}{suggestion} `aggregator catalogue search` lists the available datasets"
     )
 }
 

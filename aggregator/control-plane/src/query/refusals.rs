@@ -75,7 +75,8 @@ impl fmt::Display for QueryRefusal {
 fn advice(code: RefusalCode) -> &'static str {
     match code {
         RefusalCode::PolicyOperation => {
-            "its policy allows no queries, or none of this size; its operator can add \"query\" to `operations`"
+            "its policy allows no queries, or this one exceeds its resource limits; its operator can add \"query\" to \
+             `operations`"
         }
         RefusalCode::BudgetSpent => {
             "its remaining budget is too small for this query; twice the noise costs a quarter as much (--noise 40)"
@@ -100,7 +101,7 @@ fn advice(code: RefusalCode) -> &'static str {
             "the terms of its dataset exclude the study's purpose; `aggregator catalogue show` lists the terms"
         }
         RefusalCode::UnknownStudy => {
-            "it has no record of the study, or all queries of the study would cost more than the study allows at that \
+            "it has no record of the study, or this query would take the study over its epsilon limit at that \
              agency; see `aggregator access status`"
         }
         RefusalCode::OutsideProject => OUTSIDE_PROJECT,

@@ -9,7 +9,7 @@ use tributary_wire::session::RefusalCode;
 
 use crate::jobs::status::JobStatus;
 
-/// For this long at the start of a wait, only deferrals by agencies are reported.
+/// Length of the initial part of a wait, during which only deferrals by agencies are reported.
 const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 /// The agencies that prevent a job from starting.
@@ -22,7 +22,8 @@ pub struct MissingAgencies {
 }
 
 impl MissingAgencies {
-    /// Returns the agencies that a waiting job lacks, if any.
+    /// Returns the agencies that a job is waiting for because they are disconnected, do not offer the dataset or run
+    /// outdated software.
     pub fn from_status(status: &JobStatus) -> Option<Self> {
         let (agencies, why) = match status.wait_reason.as_ref()? {
             WaitReason::AgenciesMissing { agencies } => {

@@ -55,7 +55,8 @@ pub struct SubmittedStudy {
     pub submission_notes: Vec<String>,
 }
 
-/// Stores a study that has passed the checks of its project, for the agencies that it concerns. `at` is in Unix seconds.
+/// Stores a study for later delivery to the agencies that it addresses. The study must already have passed the checks
+/// of its project. `at` is in Unix seconds.
 pub(crate) async fn store_study(
     view: &View,
     study: Study,
@@ -177,7 +178,7 @@ fn is_operator(submitter: &str) -> bool {
         || matches!(submitter.parse::<Member>(), Ok(Member::Person(Role::Operator, _)))
 }
 
-/// Checks that an identical stored study belongs to the same requester and is still open.
+/// If an identical study is already stored, checks that it belongs to the same requester and is still open.
 async fn check_resubmission(
     store: &Store,
     resubmitted: &StoredStudy,
@@ -220,11 +221,11 @@ async fn require_addressed_entries(
         let suggestion = nearest(dataset, offered.iter().map(|offer| offer.dataset.as_str()));
         let suggestion = suggestion
             .map(|suggestion| format!("; did you mean {suggestion}?"))
-            .unwrap_or_default();
+            .unwrap_or_else(|| ".".to_owned());
         (
             "dataset",
             format!(
-                "no agency has {dataset}{suggestion}. `aggregator catalogue search` lists the available datasets"
+                "no agency has {dataset}{suggestion} `aggregator catalogue search` lists the available datasets"
             ),
         )
     };

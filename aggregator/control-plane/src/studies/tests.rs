@@ -57,7 +57,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn submission_notes_list_recipients_absentees_and_excluding_terms() {
+async fn submission_notes_list_recipients_missing_datasets_and_conflicting_terms() {
     let fixture = Fixture::new().await;
     let done = fixture.request(FILE, "researcher/ada").await.unwrap();
     assert_eq!(
@@ -154,7 +154,7 @@ async fn closed_studies_count_towards_daily_quota_and_oldest_are_pruned() {
     let remaining = fixture.store.studies().await.unwrap();
     let titles: BTreeSet<String> =
         remaining.iter().map(|study| Study::from_canonical(&study.text).unwrap().title).collect();
-    // The two beyond the limit are the new open study and study 0, to which a job refers.
+    // Two more studies than the limit remain: the new open one, and study 0, which a job refers to.
     assert_eq!(titles.len(), MAX_STUDIES_PER_DAY + 2);
     let is_retained = |i: usize| titles.contains(&i.to_string());
     assert!(
@@ -205,7 +205,7 @@ async fn approval_state_follows_each_agencys_latest_answer() {
         assert!(text.contains(&line), "{line}{text}");
     }
 
-    // The status survives a JSON round trip, and a different study is not accepted in its place.
+    // The status survives a JSON round trip, but is rejected if the study in the JSON no longer matches its hash.
     let json = serde_json::to_string(&status).unwrap();
     assert_eq!(StudyStatus::from_remote_json(&json).unwrap(), status);
     let other = StudyStatus::from_remote_json(&json.replace("Delays by hour", "Delays by name"));

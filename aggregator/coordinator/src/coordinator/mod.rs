@@ -49,8 +49,7 @@ pub struct Coordinator {
     stage: Stage,
     epoch: u32,
     /// The outcome of the newest key epoch, including the nodes that hold its keys. A node that reports lacking the
-    /// keys cannot take part in attempts, but a node is never added to the key holders because it claims to have the
-    /// keys.
+    /// keys cannot take part in attempts, but merely claiming to have them never makes a node a key holder.
     epoch_facts: Option<EpochFacts>,
     /// The number of the next attempt within the current round, counted from 0.
     next_attempt: u16,
@@ -83,7 +82,7 @@ enum Stage {
         /// Nodes that left during the key agreement. They stay out of this epoch even if they reconnect.
         left: NodeSet,
     },
-    /// A secure round runs.
+    /// An attempt at a round is in progress.
     Running(Box<Attempt>),
     /// No attempt runs. The next may begin at `not_before`, and the job fails at `deadline` if too few agencies are
     /// connected. Both times are `u64::MAX` while the job is held, halted or shutting down.
@@ -313,7 +312,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether a secure round runs right now.
+    /// Whether an attempt at a round is in progress.
     pub fn in_attempt(&self) -> bool {
         matches!(self.stage, Stage::Running(_))
     }

@@ -1,5 +1,5 @@
-//! The `/catalogue/AGENCY/DATASET` page: a dataset card as HTML and in machine-readable formats, with the visitor's
-//! possible actions.
+//! The `/catalogue/AGENCY/DATASET` page: a dataset card as HTML and in machine-readable formats, with the actions
+//! available to the visitor.
 
 use axum::extract::Path;
 use axum::response::Response;
@@ -25,7 +25,7 @@ const FORMATS: [(&str, &str); 3] = [
 /// Renders the whole dataset card.
 ///
 /// # Errors
-/// For a dataset that is not on offer.
+/// If the dataset is not in the catalogue.
 pub async fn page(
     visitor: Visitor,
     Path((agency, dataset)): Path<(String, String)>,

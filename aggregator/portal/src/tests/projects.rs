@@ -20,9 +20,9 @@ const STUDY: &str = "title = \"Hidden study\"\npurpose = \"b\"\ndataset = \"flig
 /// The users who can see the project.
 const INSIDERS: [&str; 3] = [ADA, "operator/joe", "auditor/joe"];
 
-/// Starts a site with [`ADA`]'s project `cardio`, which contains the answered query, the jobs `hidden-model` and
-/// `hidden-runs`, and a study. The job `open` is outside the project and waits for `hidden-runs`. Also returns the
-/// study's hash.
+/// Starts a site with [`ADA`]'s project `cardio`, which contains the query `Site::answered_query`, the jobs
+/// `hidden-model` and `hidden-runs`, and a study. The job `open` is outside the project and waits for `hidden-runs`.
+/// Also returns the study's hash.
 async fn site_with_project() -> (Site, String) {
     let site = Site::start("public_catalogue = true").await;
     let store = &site.store;
@@ -70,8 +70,8 @@ async fn no_page_reveals_a_project_to_a_non_member() {
         let address = rule.path.replace("{agency}/{dataset}", "nih/flights");
         let address = address.replace("{format}", "card.json").replace("{file}", "answer.csv");
         let address = address.replace("{*file}", "model-card.json");
-        // Each placeholder has a value inside the project and one that does not exist. A non-member must get the same
-        // page for both.
+        // Each placeholder is filled with the name of a hidden item, and with the name of an item that does not exist.
+        // A non-member must get the same page for both.
         let placeholders = [
             ("{job}", job, "absent"),
             ("{study}", &study, &absent_study),
@@ -276,8 +276,8 @@ async fn no_grpc_call_reveals_a_project_to_a_non_member() {
 /// than the visitor's.
 #[test]
 fn pages_and_calls_never_bypass_the_view() {
-    // Store calls that bypass project isolation: parts of a job that a view returned, connected agencies, and sign-in
-    // data.
+    // Store calls that may bypass project isolation. They read sign-in data, the list of connected agencies, or details
+    // of a job that was obtained from a view.
     const EXEMPT_FROM_ISOLATION: &[&str] = &[
         "account_of",
         "certified_until",

@@ -1,10 +1,10 @@
 //! Detects two running copies of one agency's data directory, as when a node is migrated and the old one left running.
 //!
 //! Each node process reports its start time and budget ledger head. While one process is connected, a second one (the
-//! copy) is refused, and told why, if the copy's ledger is behind the last head known to the aggregator, or if the copy
-//! started before the connected process. A copy with a longer ledger must first check that its ledger contains the
-//! known head, because an old copy may have spent budget independently. Nothing is persisted: after the aggregator
-//! restarts, duplicates are detected again.
+//! copy) is refused if it started earlier, or if its ledger is behind the last head known to the aggregator. The
+//! refusal gives the reason. A copy with a longer ledger must first check that its ledger contains the known head,
+//! because an old copy may have spent budget independently. Nothing is persisted: after the aggregator restarts,
+//! duplicates are detected again.
 
 use std::collections::HashMap;
 
@@ -43,8 +43,8 @@ impl Hub {
     }
 
     /// Decides whether a session may open, and returns the message for the session that it replaces. Refuses the new
-    /// session if a connected copy takes precedence, or if the new node's software is too old to detect that it is a
-    /// copy. `known` is the agency's last known ledger head.
+    /// session if the agency's already connected process takes precedence, or if the new node's software is too old to
+    /// detect that it is a copy. `known` is the agency's last known ledger head.
     pub(super) fn admit_session(
         &mut self,
         agency: &str,
@@ -71,8 +71,8 @@ impl Hub {
 }
 
 impl DuplicateNodes {
-    /// Records a new session and returns the message for the previous one. Refuses the earlier of two running
-    /// processes. `live` is whether the agency already has a session.
+    /// Records a new session and returns the message for the session that it replaces. Refuses the new session if its
+    /// process started before the connected process. `live` is whether the agency already has a session.
     fn admit_process(
         &mut self,
         agency: &str,
@@ -94,8 +94,8 @@ impl DuplicateNodes {
         }))
     }
 
-    /// Formats the message about two copies: one at `address`, and the newest, which takes precedence for the reason
-    /// `why`.
+    /// Formats the message for the duplicate node at `address`. `why` explains why the node with the agency's newest
+    /// session takes precedence.
     fn duplicate_message(&self, agency: &str, address: &str, why: &str) -> String {
         let other = self.newest.get(agency).map_or("?", |(_, other)| other);
         // The remedy comes first, because the protocol truncates long messages.

@@ -18,7 +18,7 @@ use crate::runner::storing::Writer;
 /// If two checks of the cluster's jobs are further apart than this, a job may have started and ended unobserved.
 const MAX_CHECK_GAP: Duration = Duration::from_secs(2);
 
-/// The hub's view of the jobs of all processes.
+/// This process's view of all unfinished jobs in the cluster.
 #[derive(Debug)]
 pub(super) struct ClusterJobs {
     pub(super) cluster: Arc<Cluster>,
@@ -138,7 +138,8 @@ impl Hub {
         Ok(local_jobs)
     }
 
-    /// Drops ended jobs, loads new ones, and stops jobs that another process has claimed.
+    /// Drops ended jobs, loads new ones, and stops jobs that another process has claimed. Jobs that may have started
+    /// elsewhere are also added to the hub's cache of job hashes, `self.started_jobs`.
     async fn refresh_cluster_jobs(
         &mut self,
         cluster_jobs: &mut ClusterJobs,

@@ -112,7 +112,8 @@ pub(super) fn to_csv(columns: &[&str], objects: &[Value]) -> Vec<Vec<String>> {
 fn fitted_terms(fit: &Fit) -> Vec<Term<'_>> {
     let terms = fit.terms.iter().enumerate().map(|(index, term)| {
         let std_error = fit.covariance[(index, index)].max(0.0).sqrt();
-        // The reasons are values in the JSON and CSV output, so their wording is fixed. "It" is the term.
+        // The reasons are values in the JSON and CSV output, so their wording is fixed. The word "it" in a reason
+        // refers to the model term.
         let result = match term.withheld {
             None if term.value.is_finite() && std_error.is_finite() => Ok((term.value, std_error)),
             Some(Withheld::NoiseDominates) => {
@@ -242,7 +243,9 @@ fn warnings(terms: &[Term<'_>], fit: &Fit, outcome: &Outcome) -> Vec<String> {
                 .to_owned(),
         );
     }
-    // Report the number of omitted rows only if it exceeds five standard deviations of its noise.
+    // Report the number of omitted rows only if it exceeds five standard deviations of its noise. The warning is part
+    // of the JSON output, so its wording is fixed. An "unlisted" value is a category that is not among the levels of
+    // its column, and a person counts as left out only if none of their rows is usable.
     if counts.left_out > 5.0 * noise {
         warnings.push(format!(
             "Left out for a missing, unlisted or invalid value: {}{} {}.",

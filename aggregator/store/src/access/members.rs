@@ -25,8 +25,8 @@ impl Store {
         Ok(())
     }
 
-    /// Returns the members that have an unused token, ordered by name, each with the latest expiry in Unix seconds.
-    /// Expired tokens are included.
+    /// Returns the members that have an unused token, ordered by name, each with the latest expiry of those tokens in
+    /// Unix seconds. Expired tokens are included.
     pub async fn open_invitations(&self) -> Result<Vec<(String, i64)>, StoreError> {
         let select = "SELECT agency, max(expires_at) FROM token WHERE used_at IS NULL GROUP BY agency ORDER BY agency";
         map_rows(&query(select).fetch_all(&self.pool).await?, |(member, expires_at)| {
@@ -166,8 +166,8 @@ impl Store {
         Ok((affected_rows > 0).then_some(orphaned_work))
     }
 
-    /// Revokes a certificate and all certificates renewed from it. Returns their number, which is 0 for an unknown
-    /// serial number.
+    /// Revokes a certificate and all certificates renewed from it. Returns the number of these certificates, or 0 if
+    /// `serial` is unknown.
     pub async fn revoke_certificate(&self, serial: &str, now: i64) -> Result<u64, StoreError> {
         let mut tx = self.pool.begin().await?;
         // The certificate's holder may have created sign-in links with it.

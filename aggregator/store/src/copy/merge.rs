@@ -11,8 +11,8 @@ use crate::model::StoreError;
 use crate::sql::{Pool, Transaction, query, query_as, query_scalar, sqlite};
 
 impl BackupIndex {
-    /// Applies `changes`, the database of the incremental backup with this index, to `base`. After an error `base` is
-    /// unusable, so it has to be a scratch copy.
+    /// Applies the incremental backup that this index describes to the database `base`. `changes` is that backup's
+    /// database. After an error `base` is unusable, so it has to be a scratch copy.
     ///
     /// # Errors
     /// If a file cannot be read or written, or the result does not match the index.
@@ -39,7 +39,8 @@ impl BackupIndex {
         merged
     }
 
-    /// Checks that the merged database has the jobs, log lengths and round counts that this index lists.
+    /// Checks that the merged database has the jobs, round counts, job log lengths (`record`) and audit log length
+    /// (`own_record`) that this index lists.
     async fn check_lengths(&self, tx: &mut Transaction) -> Result<(), StoreError> {
         let select = format!("SELECT id, {JOB_LENGTHS_SQL} FROM job ORDER BY id");
         let found = query_as::<(String, u64, u64)>(select).fetch_all(&mut *tx).await?;

@@ -13,7 +13,8 @@ use crate::sql::{Query, map_rows, query, query_scalar};
 /// A process of the aggregator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Process {
-    /// The process's cluster address, or else its host and data directory. It is stable across restarts.
+    /// The process's name: `cluster.address` if configured, and otherwise `HOST:DATA_DIR`. It is stable across
+    /// restarts.
     pub name: String,
     /// An identifier that changes with each start.
     pub run_id: i64,
@@ -123,7 +124,7 @@ impl Store {
         tx.commit().await.map(|()| term)
     }
 
-    /// Gives up the ownership of a job, unless its fencing token is no longer `term`.
+    /// Gives up the ownership of a job if its fencing token is still `term`.
     pub async fn release_job(&self, job: &str, term: i64) -> Result<(), StoreError> {
         let update = "UPDATE job SET owner = NULL, term = term + 1 WHERE id = $1 AND term = $2";
         self.execute_without_write_lock(query(update).bind(job).bind(term)).await.map(drop)

@@ -1,5 +1,5 @@
-//! The job queue, with manual holds, priorities and retirement (hiding finished jobs from lists), which the
-//! `arrangement` table stores.
+//! The job queue. The `arrangement` table stores manual holds, priorities and retirement (hiding a finished job from
+//! lists).
 //!
 //! This module does not determine why a job is waiting or which agencies are connected.
 
@@ -56,7 +56,7 @@ impl Store {
         )
     }
 
-    /// Holds or resumes a waiting job. Returns false if no such job waits.
+    /// Puts a waiting job on hold, or releases the hold. Returns false if no waiting job has this identifier.
     pub async fn hold(&self, job: &str, held: bool) -> Result<bool, StoreError> {
         let result = query(
             "INSERT INTO arrangement (job, held)

@@ -1,4 +1,4 @@
-//! Job summaries for lists: the `job` table's short values, such as name and state, and each job's topic (its dataset
+//! Job summaries for lists: the `job` table's small columns, such as name and state, and each job's topic (its dataset
 //! and purpose).
 //!
 //! Callers derive the dataset and purpose from the specification.
@@ -20,7 +20,8 @@ const SELECT_JOB_LIST: &str =
 pub struct Topic {
     /// The dataset.
     pub dataset: String,
-    /// The query text or the job's purpose.
+    /// For a query, a description in words that is generated from the compiled query. For any other job, the
+    /// `description` in its specification.
     pub purpose: String,
 }
 

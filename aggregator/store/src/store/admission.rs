@@ -14,7 +14,8 @@ use crate::sql::{Pool, query, query_as, query_scalar};
 /// The federation, by public key, whose state a database may hold.
 #[derive(Clone, Copy)]
 pub(super) enum ExpectedFederation<'a> {
-    /// Any federation, because an SQLite file belongs to its data directory.
+    /// The federation is not checked. This is used for an SQLite file, which is stored in the federation's own data
+    /// directory.
     Any,
     /// The database must hold the state of this federation.
     Own(&'a [u8; 32]),
@@ -73,7 +74,7 @@ impl Store {
         }
     }
 
-    /// Clears the moved mark, closes the store, and returns the former destination.
+    /// Clears the moved mark, closes the store, and returns the destination that the mark recorded.
     pub(super) async fn unmark_moved(
         self,
         expected: ExpectedFederation<'_>,
@@ -200,7 +201,7 @@ mod tests {
             store.migrate(ExpectedFederation::Any).await.unwrap();
             make_older(&store).await;
             let message = store.migrate(ExpectedFederation::Any).await.unwrap_err().to_string();
-            assert!(message.contains("an older version is using it: first:7400"), "{message}");
+            assert!(message.contains("an older version are using it: first:7400"), "{message}");
             assert!(!store.has_table("object").await.unwrap());
             store.release_lease(&process("first:7400")).await.unwrap();
             store.migrate(ExpectedFederation::Any).await.unwrap();

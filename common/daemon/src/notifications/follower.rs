@@ -305,8 +305,8 @@ impl<S: Source> DeliveryTask<S> {
         Ok(())
     }
 
-    /// Returns the last notification for the target among the first `length` entries. It may have served as a probe
-    /// before.
+    /// Returns the target's newest notification between the cursor and entry `length`, searching back at most
+    /// `MAX_BATCHES * BATCH` entries. It may have served as a probe before.
     async fn newest_notice(&self, length: u64) -> anyhow::Result<Option<Notification>> {
         let mut end = length;
         for _ in 0..MAX_BATCHES {
@@ -365,7 +365,7 @@ fn push_halves<'a>(call: &'a [Notification], calls: &mut VecDeque<&'a [Notificat
     calls.push_front(first);
 }
 
-/// Removes the last notification of the last call if it is the entry `sequence`.
+/// Removes the last notification of the last call if that notification's sequence number is `sequence`.
 fn remove_last(sequence: u64, calls: &mut VecDeque<&[Notification]>) {
     if let Some((last, rest)) = calls.back().copied().and_then(<[Notification]>::split_last)
         && last.sequence == sequence

@@ -24,14 +24,14 @@ pub struct Claims {
     pub full_name: String,
     /// The organisation, or an empty string.
     pub organisation: String,
-    /// The email address that the provider has verified, in lower case; empty without one.
+    /// The email address that the provider has verified, in lower case; empty if there is no verified address.
     pub email: String,
     /// The user's groups, or the reason that they are unavailable.
     pub groups: Result<Vec<String>, Refusal>,
     /// The authentication methods, from the `amr` claim.
     pub methods: Vec<String>,
-    /// The error of a required UserInfo request, if it failed. If the ID token has no groups, `groups` holds the same
-    /// error.
+    /// The error from the UserInfo endpoint, if a request was needed and failed. If the ID token has no groups,
+    /// `groups` holds the same error.
     pub user_info_failure: Option<Refusal>,
 }
 

@@ -85,7 +85,7 @@ impl Reader<'_> {
         Some([hour, minute, second])
     }
 
-    /// Consumes a marker such as `AM`, `pm` or `p. m.`, and returns the hours to add.
+    /// Consumes a marker such as `AM`, `pm` or `p. m.`, and returns the hours to add: 0 for AM and 12 for PM.
     fn read_meridiem(&mut self) -> Option<i64> {
         let mut rest = *self;
         rest.skip_spaces();
@@ -144,6 +144,9 @@ impl Reader<'_> {
         self.skip(b":");
         let has_minutes = self.0.first().is_some_and(u8::is_ascii_digit);
         let minutes = if has_minutes { self.read_digits(2)? } else { 0 };
+        if hours > 23 || minutes > 59 {
+            return None;
+        }
         let seconds = i32::try_from(hours * 3600 + minutes * 60).ok()?;
         self.only_zone_name_remains().then_some(Some(sign * seconds))
     }

@@ -18,7 +18,7 @@ type Uses = [(LossMechanism, u32)];
 const GRID_ERROR: f64 = 1e-3;
 /// Share of delta allowed for all truncated tails.
 const TRUNCATION_DELTA_SHARE: f64 = 1e-7;
-/// Points of the coarse grid that finds the saddle point.
+/// Number of points in the coarse grid that is used to find the saddle point.
 const COARSE_GRID_POINTS: f64 = 4096.0;
 /// Maximum number of points in a grid or window.
 const MAX_POINTS: f64 = (1 << 22) as f64;
@@ -67,7 +67,7 @@ struct Window {
     high: f64,
 }
 
-/// Grids with a common spacing, each with its number of uses.
+/// Loss distributions with a common grid spacing, each with the number of times that it is composed.
 struct Composition(Vec<(LossGrid, f64)>);
 
 impl Composition {
@@ -117,8 +117,8 @@ impl Composition {
         let size = points.next_power_of_two();
         let sum = self.tilted_sum(theta, size)?;
         let [k, ..] = self.cumulant(theta);
-        // Scan epsilon from the highest loss downwards. Each grid step adds to delta `1 - e^-step` times the mass at
-        // higher losses, in which each point is weighted by `e^(next_loss - loss)`.
+        // Scan epsilon from the highest loss downwards. Each grid step increases delta by `1 - e^-step` times a
+        // weighted sum of the mass at higher losses. A point at loss `l` has the weight `e^(next_loss - l)`.
         let gain = -(-step).exp_m1();
         let mut discounted = 0.0;
         for index in (first..first + size as i64).rev() {

@@ -49,7 +49,7 @@ fn documented_formulas() {
 }
 
 #[test]
-fn continuous_noise_is_a_little_less_than_the_discrete() {
+fn equivalent_continuous_noise_multiplier_is_slightly_below_the_discrete_one() {
     let noise = Release::derive(&parameters()).unwrap().continuous().unwrap();
     assert_eq!(noise.sampling_rate, 0.04);
     assert!(noise.noise_multiplier < 2.0 && noise.noise_multiplier > 2.0 * (1.0 - 1e-7));
@@ -76,7 +76,8 @@ fn clamp_is_limited_by_batch_size_or_lane_capacity() {
 
 #[test]
 fn at_least_one_colluder_and_a_plain_sum_are_assumed() {
-    // Despite these zeros, `derive` assumes one colluder and the rounding error of an ordinary f64 sum.
+    // Although `colluders` and `float_error` are 0, `derive` assumes one colluder and the rounding error of an ordinary
+    // f64 sum.
     let none = ReleaseParameters { colluders: 0, float_error: 0.0, ..parameters() };
     let release = Release::derive(&none).unwrap();
     assert_eq!(release.honest_survivors, 16);
@@ -247,7 +248,7 @@ fn compact_encoding_trades_bytes_for_noise() {
         let compact = resolution.map(|resolution| Compact { resolution });
         Release::derive(&ReleaseParameters { compact, ..wide.clone() }).unwrap()
     };
-    // The sensitivity relative to that without rounding.
+    // The ratio of a release's sensitivity to the sensitivity that it would have without rounding.
     let sensitivity_ratio =
         |r: &Release| r.sensitivity / (r.scale * r.parameters.clip_norm * 1.00025);
     let plain = derive(None);
@@ -280,7 +281,7 @@ fn compact_encoding_trades_bytes_for_noise() {
 
 /// Checks the guide's claim that for large tables, compact encoding saves almost nothing and adds noise.
 #[test]
-fn large_tables_have_no_use_for_compact_encoding() {
+fn compact_encoding_does_not_benefit_large_tables() {
     let derive = |units: u64| {
         let p = ReleaseParameters {
             dimension: 1_000_000,

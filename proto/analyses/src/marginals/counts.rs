@@ -12,7 +12,7 @@ pub struct Counts {
     pub rows_noise: f64,
     /// The columns, in the order of the analysis.
     pub columns: Vec<BinnedColumn>,
-    /// The tables of one, two and three columns.
+    /// The one-way, two-way and three-way contingency tables.
     pub tables: Vec<CountTable>,
     /// The relative numbers of persons with one row, two rows and so on. Empty if each privacy unit is one row.
     pub person_sizes: Vec<f64>,
@@ -59,7 +59,8 @@ pub struct CountTable {
     pub columns: Vec<usize>,
     /// The counts; the last column's bin varies fastest.
     pub counts: Vec<f64>,
-    /// The standard deviation of the noise in each count. It is positive, also for exact sums.
+    /// The standard deviation of the noise in each count. It is at least `MIN_NOISE`, even for sums without noise, so
+    /// that inverse-variance weights are finite.
     pub noise: f64,
 }
 

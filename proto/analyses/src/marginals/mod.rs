@@ -5,11 +5,11 @@
 //! | 1 | each column on a public grid; decimal places; rows per person | a grid that is finer in dense ranges |
 //! | 2 | each column on the finer grid | each column's bins |
 //! | 3 to 10 | all pairs of columns by their bins, repeatedly | with a target: the triples |
-//! | 8 to 10, with a target | the chosen triples instead | |
+//! | 8 to 10, if `target` is set | the chosen triples instead of the pairs | |
 //!
-//! All rounds have the same privacy cost, so a measurement gets a larger share of the budget by being repeated and
-//! averaged. The scheme follows "select, measure, generate" (McKenna, Miklau and Sheldon 2021), except that the
-//! selection uses noisy counts, because no party has the exact ones.
+//! All rounds have the same privacy cost, so a table of counts gets a larger share of the budget by being measured
+//! repeatedly and averaged. The scheme follows "select, measure, generate" (McKenna, Miklau and Sheldon 2021), except
+//! that the selection uses noisy counts, because no party has the exact ones.
 
 mod binning;
 mod counter;
@@ -33,10 +33,11 @@ use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape, V
 /// Maximum number of columns of one measurement. The noise in each count grows in proportion to the number of columns.
 pub const MAX_COLUMNS: usize = 40;
 
-/// Maximum number of distinct numbers that a column may list, as on a dataset card.
+/// Maximum number of distinct numbers that a column may list. It equals a dataset card's limit on the values of a
+/// column.
 const MAX_LISTED_NUMBERS: usize = 1000;
 
-/// Maximum number of values of a categorical column, as on a dataset card.
+/// Maximum number of values of a categorical column. Dataset cards have the same limit.
 const MAX_CATEGORY_VALUES: usize = 1000;
 
 /// The settings for measuring marginals. The settings for generating synthetic rows are separate, so changing those
@@ -46,7 +47,7 @@ const MAX_CATEGORY_VALUES: usize = 1000;
 pub struct Marginals {
     /// The columns to count.
     pub columns: Vec<MarginalColumn>,
-    /// The column that models will predict. With it, some triples of columns are counted too.
+    /// The column that models will predict. If it is set, some triples of columns are counted too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
 }
@@ -60,7 +61,7 @@ pub struct MarginalColumn {
     /// Whether the values are known to be integers. Otherwise the first round counts their decimal places.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_whole: bool,
-    /// Its distinct numbers in ascending order, if they are known.
+    /// The distinct values of a numeric column, in ascending order, if they are known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<f64>,
 }

@@ -13,7 +13,7 @@ use crate::{Context, PublishedSum, Shape, VariableKind};
 /// The number of rounds that count single columns.
 const SINGLE_ROUNDS: usize = 2;
 
-/// The number of later rounds, which count pairs and triples.
+/// The number of joint rounds, which follow the first two rounds and count pairs and triples.
 const JOINT_ROUNDS: usize = 8;
 
 /// The number of joint rounds that count triples if there is a target column.
@@ -238,7 +238,7 @@ impl<'a> Stages<'a> {
                 }
                 _ => None,
             };
-            // Do not refine a column that is declared as integer below a cell width of 1, because the length of the
+            // In a column that is declared as integer, no cell may be narrower than 1, because the length of the
             // round's vector was planned without such cells.
             let finest = if self.settings.columns[column].is_whole { Some(0) } else { decimals };
             let (grid, parts) = grid.refine(&counts.counts, counts.noise, finest);

@@ -11,7 +11,7 @@ pub(super) const VALUES_PER_BIN: usize = 3;
 const EVENT_FACTOR: f64 = 0.8;
 const POSITION_FACTOR: f64 = 1.2;
 
-/// Bin `k` holds the times above `edges[k]` up to `edges[k + 1]`. The outer bins also hold the times beyond them.
+/// Bin `k` holds the times in `(edges[k], edges[k + 1]]`. Times outside the grid fall into the first or last bin.
 #[derive(Debug, Clone)]
 pub(super) struct TimeGrid {
     edges: Vec<f64>,
@@ -24,8 +24,8 @@ pub(super) struct TimeBin {
     pub censored: f64,
     /// The mean position of the events, from 0 at the bin's start to 1 at its end.
     pub event_position: f64,
-    /// A record that is censored at this position or later was at risk of the bin's events. If all times in the bin are
-    /// tied, that holds for every record; if they are spread out, it holds for about half.
+    /// A record that is censored at this position or later counts as still at risk when the bin's events occurred. If
+    /// all times in the bin are tied, that holds for every record; if they are spread out, it holds for about half.
     pub at_risk_from: f64,
 }
 
@@ -87,7 +87,8 @@ impl TimeGrid {
     }
 
     /// Splits bins with many records and merges those with few, so that each has about `1 / target` of the events and
-    /// of the records. The result has at most `3 * target + 1` bins. Two bins with many tied times are never merged.
+    /// of the records. The result has at most `3 * target + 1` bins. A bin with more than the target share is never
+    /// merged with a neighbour, so two times that each have that many ties stay in separate bins.
     pub fn refine(&self, histogram: &[TimeBin], target: usize) -> Self {
         let events = histogram.iter().map(|bin| bin.events.max(0.0)).sum::<f64>().max(1.0);
         let records =

@@ -8,7 +8,8 @@
 //! The privacy accountant, the budget ledger and the protocol treat a calibration round as a training round: it has the
 //! same sampling rate, clip norm, vector length and noise. Only each record's contribution differs ([`Statistic`]). The
 //! parameters stay fixed until the last round folds the correction into the output layer, so a released model needs no
-//! extra step. An empty round is one whose attempt failed, so that it has no sum. This module does not access records.
+//! extra step. An empty round (one whose attempt failed, so that it has no sum) leaves the correction unchanged. This
+//! module does not access records.
 
 mod fit;
 mod output_layer;
@@ -150,7 +151,7 @@ impl Calibration {
         })
     }
 
-    /// The correction that the rounds before this training round have found.
+    /// Returns the correction fitted by the calibration rounds before `training_round`.
     #[must_use]
     pub fn adjustment(&self, training_round: u32, state: &ModelState) -> Adjustment {
         self.fit(training_round, state).adjustment()
@@ -214,8 +215,8 @@ impl Plan {
     }
 }
 
-/// Returns the default of `training.calibration_rounds`: an eighth of the rounds, from 3 to `MAX_DEFAULT_ROUNDS`. It is
-/// 0 for a job with fewer than 12 rounds or without support for recalibration.
+/// Returns the default of `training.calibration_rounds`: an eighth of the training rounds, rounded down, but at least 3
+/// and at most `MAX_DEFAULT_ROUNDS`. It is 0 for a job with fewer than 12 rounds or without support for recalibration.
 pub(crate) fn default_rounds(spec: &JobSpec) -> u32 {
     // Fairness attribution linearises training around its final state, which recalibration would change.
     let has_attribution = spec.fairness.as_ref().is_some_and(|fairness| fairness.attribution);
@@ -256,7 +257,9 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
 fn check_support(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str> {
     let (privacy, training) = (&spec.privacy, &spec.training);
     if !privacy.mode.is_private() {
-        return Err("mode \"none\" does not clip gradients enough to need a recalibration");
+        return Err(
+            "mode \"none\" does not support recalibration, which corrects the bias of private training",
+        );
     }
     if training.local.is_some() || privacy.adaptive_clip.is_some() || privacy.compact.is_some() {
         return Err(
@@ -265,7 +268,7 @@ fn check_support(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str
     }
     if spec.evaluation.is_some_and(|evaluation| evaluation.selects_model()) {
         return Err(
-            "early stopping and keep = \"best\" release a model from before the last round",
+            "early stopping and keep = \"best\" may release a model from before the calibration rounds",
         );
     }
     let response = Response::from_job(spec).ok_or("the model predicts no label")?;

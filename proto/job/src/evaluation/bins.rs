@@ -9,15 +9,15 @@ use crate::version::Version;
 /// those bins.
 const MAX_LOG_ODDS: f64 = 8.0;
 
-/// Number of log-odds bins without noise, enough for an AUC that is exact to three digits.
+/// Number of log-odds bins in a job without noise, enough for an AUC that is exact to three digits.
 const NOISELESS_BINS: u32 = 1000;
 
 /// The binning scheme of an evaluation sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bins {
-    /// Negatives and positives of a binary model, by its probability.
+    /// Negative and positive records, binned by a binary model's predicted probability.
     Probability,
-    /// Negatives and positives of a binary model, by the logarithm of its odds, between -8 and 8.
+    /// Negative and positive records, binned by a binary model's predicted log-odds between -8 and 8.
     LogOdds,
     /// Wrong and correct predictions, by the probability of the predicted class. A language model has one bin.
     Confidence,
@@ -53,9 +53,9 @@ impl Bins {
         }
     }
 
-    /// Returns the actual number of bins for a job that requests `bins`. Log-odds binning doubles `bins`, to keep the
-    /// average resolution of probability bins. Without noise, more bins cost no accuracy, so log-odds binning uses
-    /// `NOISELESS_BINS`.
+    /// Returns the actual number of bins for a job that requests `bins`. Log-odds binning doubles `bins`, because its
+    /// bins are wider than probability bins near a probability of one half. Without noise, more bins cost no accuracy,
+    /// so log-odds binning uses `NOISELESS_BINS`.
     pub(super) fn count(self, bins: u32, private: bool) -> u32 {
         match self {
             Self::LogOdds if private => bins * 2,

@@ -1,4 +1,5 @@
-//! Calibration: how a model's predictions compare with the outcomes, and its loss with that of a constant prediction.
+//! Calibration: how a model's predictions compare with the outcomes, and how its loss compares with that of a constant
+//! prediction.
 //!
 //! This file holds the metrics and the thresholds for warnings. The metrics are computed from the sum of an evaluation
 //! round (`calibration_sum.rs`) or, in simulations, on a test table. They are only reported, and are not an input to
@@ -19,7 +20,7 @@ const MEAN_TOLERANCE: f64 = 0.15;
 const CURVE_TOLERANCE: f64 = 0.05;
 
 /// Divides the 5 % significance level of the bias test, so that a calibrated model gets a false warning about its means
-/// in one of 400 measurements.
+/// with a probability of at most 1/400.
 const FALSE_ALARM_DIVISOR: u32 = 20;
 
 /// The type of a model's predictions.

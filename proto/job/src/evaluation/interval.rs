@@ -25,7 +25,7 @@ pub struct Interval {
     pub high: f64,
 }
 
-/// The binning and noise of an evaluation sum.
+/// The binning, noise and maximum privacy unit weight of an evaluation sum.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct SumProperties {
     /// The binning scheme.
@@ -46,15 +46,16 @@ pub struct EvaluationMetrics {
     /// window; each window is treated as one observation.
     pub records: f64,
     /// Accuracy. The sampling variance is `p (1 - p) / n`, where n is `records` and
-    /// `p = (correct predictions + 2) / (n + 4)` (Agresti and Coull 1998). Absent for numeric targets.
+    /// `p = (correct predictions + 2) / (n + 4)` (Agresti and Coull 1998). Absent for models that predict numbers or
+    /// counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accuracy: Option<Interval>,
     /// Mean cross-entropy in nats, capped at [`LOSS_CAP`] per record. The interval is wide, because the variance for a
     /// mean L is only known to be at most `L (cap - L)` (Bhatia and Davis 2000).
     ///
-    /// For a network with numeric targets this is the mean squared error, with the same cap. For a numeric label it is
-    /// the mean of `squared error / (2 variance)`, and for a count the mean of
-    /// `deviance / (2 max(1, variance / mean))`, with the label's variance and mean.
+    /// For a custom network that predicts features (`model.target`) instead of a label, this is the mean squared error,
+    /// with the same cap. For a numeric label it is the mean of `squared error / (2 variance)`, and for a count the
+    /// mean of `deviance / (2 max(1, variance / mean))`, with the label's variance and mean.
     pub log_loss: Interval,
     /// A binary model's AUC. The interval covers the sampling variance (Hanley and McNeil 1982) and the binning error.
     pub auc: Option<Interval>,
@@ -162,7 +163,7 @@ mod tests {
 
     #[test]
     fn intervals_match_the_closed_form_formulas() {
-        // The sum has 100 negatives and 50 positives. The expected variance of its AUC is Hanley and McNeil's formula.
+        // The sum has 100 negatives and 50 positives. The variance of its AUC must match Hanley and McNeil's formula.
         let mut sum = [60.0, 20.0, 12.0, 8.0, 5.0, 10.0, 10.0, 25.0, 9.0];
         let source = SumProperties { bins: Bins::Probability, sigma: 0.0, weight: 1.0 };
         let actual = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();

@@ -9,8 +9,8 @@ use crate::model::layout::{Initial, ParameterLayout};
 use crate::spec::{DataSpec, LabelValues, SpecError, require};
 
 /// Fully connected layers with ReLU between them, ending in one logit (binary cross-entropy), one per class (softmax
-/// cross-entropy), a number (squared error) or the logarithm of a rate (Poisson). An empty `hidden` is logistic, linear or
-/// Poisson regression.
+/// cross-entropy), a number (squared error) or the logarithm of a rate (Poisson). If `hidden` is empty, the model is a
+/// logistic, linear or Poisson regression.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Mlp {
@@ -85,7 +85,10 @@ impl Family for Mlp {
             return format!("logistic regression with {outputs} outputs");
         }
         let widths: Vec<_> = self.hidden.iter().map(u32::to_string).collect();
-        format!("neural network with layers of {} and {outputs} outputs", widths.join(", "))
+        format!(
+            "neural network with hidden layers of {} units and an output layer of width {outputs}",
+            widths.join(", ")
+        )
     }
 
     fn describe_for(&self, data: &DataSpec) -> String {
@@ -99,7 +102,7 @@ impl Family for Mlp {
             (true, "rate") => "Poisson regression".to_owned(),
             (true, _) => "linear regression".to_owned(),
             _ => format!(
-                "neural network with layers of {} that predicts a {target_kind}",
+                "neural network with hidden layers of {} units that predicts a {target_kind}",
                 widths.join(", ")
             ),
         }

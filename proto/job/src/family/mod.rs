@@ -58,7 +58,8 @@ pub enum ModelSpec {
     None,
 }
 
-/// Policy names of the families that need the libtorch trainer.
+/// The families that need the libtorch trainer, as node policies name them. `encoder-pairs` is an encoder with adapters
+/// for text pairs, and `encoder-whole` is an encoder whose weights are all trained.
 pub const LIBTORCH_FAMILIES: [&str; 5] =
     ["decoder", "encoder-pairs", "encoder-whole", "graph", "pretrained"];
 
@@ -191,8 +192,8 @@ pub trait Family {
         None
     }
 
-    /// Number of parameters from `inputs` features to `outputs` logits, computed without building the layout; `None` if
-    /// it overflows `u64` or the dimensions are inconsistent.
+    /// Number of parameters of a model with `inputs` features and `outputs` logits, computed without building the
+    /// layout; `None` if it overflows `u64` or the dimensions are inconsistent.
     fn parameters(&self, inputs: u64, outputs: u64) -> Option<u64>;
 
     /// Returns the tensor layout for `inputs` features and `outputs` logits. The caller must already have validated the
@@ -238,7 +239,7 @@ impl Memory {
 }
 
 impl ParameterLayout {
-    /// Layout of a model family from `inputs` features to `outputs` logits.
+    /// Returns the tensor layout of a model with `inputs` features and `outputs` logits.
     pub fn from_model(model: &ModelSpec, inputs: usize, outputs: usize) -> Self {
         model.family().layout(inputs, outputs)
     }
@@ -341,14 +342,14 @@ impl ModelSpec {
     }
 }
 
-/// Checks that the label is an unweighted class label, which every supervised family supports.
+/// Checks that the label is a class label without class weights, which every supervised family supports.
 fn check_plain_label(data: &DataSpec, family: &dyn Family) -> Result<(), SpecError> {
     let name = family.name();
     if data.label.is_number() {
         let alternatives = match family.custom_network() {
             Some(_) => {
                 "\"mlp\" and \"trees\" do. A custom network learns numeric targets without a label: put the column \
-                 after the features that it reads, and set model.target = \"features\""
+                 in data.features after the network's input features, and set model.target = \"features\""
             }
             None => "\"mlp\" and \"trees\" do",
         };
@@ -361,7 +362,7 @@ fn check_plain_label(data: &DataSpec, family: &dyn Family) -> Result<(), SpecErr
     require(data.label.class_weights.is_empty(), "data.label.class_weights", problem)
 }
 
-/// Checks that each (field, value, maximum) lies between 1 and its maximum.
+/// Checks that the value in each (field, value, maximum) tuple lies between 1 and the maximum.
 fn check_all_bounded<const N: usize>(sizes: [(&str, u32, u32); N]) -> ErrorCollector {
     let mut mistakes = ErrorCollector::default();
     for (field, value, max) in sizes {

@@ -6,12 +6,12 @@
 //! rounds. Only `+ - * /` are used, in a fixed order, so all parties compute identical results. The node manages its
 //! own c_i.
 //!
-//! **Only the model update is transmitted.** As in the paper every agency takes the same number K of steps, so c_i
-//! changes by `update_i / (K eta) - c`, where `update_i` is the agency's model update and eta is the public local
+//! **Only the model update is transmitted.** As in the paper every agency takes the same number K of local steps, so
+//! c_i changes by `update_i / (K eta) - c`, where `update_i` is the agency's model update and eta is the public local
 //! learning rate. Every party can therefore compute c from the sum of the model updates. If each agency's step count
 //! K_i depended on the size of its table, the changes of c_i would be weighted by 1/K_i and would need a second sum.
-//! Two differently weighted sums can reveal a single agency's vector: with K of (10, 10, 1), ten times the second sum
-//! less the first is nine times the third agency's vector.
+//! Two differently weighted sums can reveal a single agency's vector: with K of (10, 10, 1),
+//! `10 * second sum - first sum` is nine times the third agency's vector.
 
 use crate::spec::{LocalSpec, OptimiserKind, PrivacyMode, SpecError, TrainingSpec, require};
 
@@ -49,9 +49,10 @@ pub(crate) fn power(base: f64, mut exponent: u32) -> f64 {
 /// Updates the server's control variate c after a round.
 ///
 /// An agency's c_i changes by `(x - y_i) / (K eta) - c` (Algorithm 1, line 12, option II), where x is the shared model
-/// and y_i the agency's locally trained model. Hence `c += sum / divisor - share c`. `sums` holds the fixed-point sums
-/// of x - y_i, `divisor` is the fixed-point scale times `K eta` times the number N of all agencies, and `share` is the
-/// fraction of agencies that survived. As in line 17, c thus remains the mean of all c_i, whichever agencies drop out.
+/// and y_i the agency's locally trained model. Hence `c += sum / divisor - share * c`. `sums` holds the fixed-point
+/// sums of x - y_i, `divisor` is the fixed-point scale times `K eta` times the number N of all agencies, and `share` is
+/// the fraction of agencies that survived. As in line 17, c thus remains the mean of all c_i, whichever agencies drop
+/// out.
 pub(crate) fn update_control(
     control: &mut [f32],
     sums: impl Iterator<Item = f64>,
@@ -74,7 +75,8 @@ pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), Sp
     );
     require(mode == PrivacyMode::None, "training.local.scaffold", problem)?;
     // Option II infers the mean gradient from the model update, which is valid only for plain SGD.
-    let local_sgd_problem = "scaffold derives its control variates from plain SGD steps: leave out this setting or scaffold";
+    let local_sgd_problem = "scaffold derives its control variates from plain SGD steps: remove either this setting \
+        or `scaffold`";
     require(local.optimiser == OptimiserKind::Sgd, "training.local.optimiser", local_sgd_problem)?;
     require(local.momentum == 0.0, "training.local.momentum", local_sgd_problem)?;
     require(local.proximal == 0.0, "training.local.proximal", local_sgd_problem)?;
@@ -86,7 +88,8 @@ pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), Sp
          last round: raise this setting or use fewer rounds"
     );
     require(last_rate >= MIN_LEARNING_RATE, "training.local.decay", problem)?;
-    let server_problem = "scaffold requires the server to take the plain mean of the model updates: leave out this setting or scaffold";
+    let server_problem = "scaffold requires the server to take the plain mean of the model updates: remove either \
+        this setting or `scaffold`";
     require(training.server.is_none(), "training.server", server_problem)?;
     require(training.optimiser == OptimiserKind::Sgd, "training.optimiser", server_problem)?;
     require(training.momentum == 0.0, "training.momentum", server_problem)
@@ -108,7 +111,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn scaffold_keeps_the_vector_length_and_binds_the_step_count() {
+    fn scaffold_keeps_the_vector_length_and_adds_the_step_count_to_the_hash() {
         let with_scaffold = plan(&job());
         let without_scaffold = job().replace("scaffold = true\n", "");
         let without_scaffold = plan(&without_scaffold);
@@ -151,7 +154,7 @@ pub(crate) mod tests {
         let mut sum = vec![0; d];
         sum[0] = units;
         let next = job.apply(&state, &sum, 3).unwrap();
-        // Truncation to integers causes an error of at most 1 / (5 scale).
+        // Truncation to integers causes an error of at most `1 / (5 * scale)`.
         let close = |a: f32, b: f32| (a - b).abs() < 2e-3;
         // The mean update over all five agencies is 7.5, and the server's learning rate is 0.5.
         assert!(close(next.parameters[0], state.parameters[0] - 3.75), "{:?}", next.parameters);
@@ -193,7 +196,7 @@ pub(crate) mod tests {
         assert_eq!(ModelState::decode(&bytes, d, features, 0, &[]).unwrap(), state);
         let other = ModelState { control: Some(vec![0.0; d]), ..state.clone() };
         assert_ne!(other.hash(&JobHash([1; 32])), state.hash(&JobHash([1; 32])));
-        // The encoding has the length of a state with a second moment, but is never decoded as one.
+        // The encoding has the length of a state with Adam's second moment, but is never decoded as one.
         let adam = ModelState { second_moment: state.control.clone(), control: None, ..state };
         assert_eq!(adam.encode().len(), bytes.len());
         assert_ne!(adam.encode(), bytes);

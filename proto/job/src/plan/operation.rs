@@ -27,9 +27,10 @@ pub struct OperationPlan {
     #[serde(flatten)]
     pub mechanism: Mechanism,
     /// The largest record count that any one agency declares, for which the per-coordinate clamp and the lane width are
-    /// sized. Without noise, a node omits any further records.
+    /// sized. Without noise, a node omits any records beyond this count.
     pub max_records: u64,
-    /// Fraction of the privacy units that is held out. Training excludes them, and evaluation uses only them.
+    /// Fraction of the privacy units that is held out. Training excludes the held-out units, and evaluation uses only
+    /// those units.
     #[serde(skip_serializing_if = "is_default")]
     pub holdout: f64,
     /// Whether evaluation counts each person once, as the mean of their records. Otherwise a person's records are
@@ -46,12 +47,12 @@ pub struct OperationPlan {
     /// The personalised tensors, in rounds that use the model; absent if all are shared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub personal: Option<Personal>,
-    /// For rounds that measure the model, the upper bound on one agency's total in a coordinate, in real units. It is
-    /// derived from values that the job's hash covers.
+    /// For operations other than training and queries, the upper bound on one agency's total in a coordinate, in real
+    /// units. It is derived from values that the job's hash covers.
     #[serde(skip)]
     pub room: Option<f64>,
-    /// The seed of the rotations in compact encoding: the job's hash, which the secure aggregation context (the hash
-    /// that identifies an attempt) already covers.
+    /// The job's hash, which seeds the rotations in compact encoding. It is not serialised, because the secure
+    /// aggregation context (the hash that identifies an attempt) already covers it.
     #[serde(skip)]
     pub rotation_key: Option<[u8; 32]>,
     /// The manifest version, which the job's hash covers.
@@ -197,7 +198,7 @@ impl OperationPlan {
     }
 
     /// Returns warnings about a sum: columns whose variance was not measurable, and metrics affected by clamped counts.
-    /// Training sums have none.
+    /// Training sums produce no warnings.
     #[must_use]
     pub fn remarks(
         &self,

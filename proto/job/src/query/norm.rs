@@ -11,11 +11,11 @@
 //! can reach different tables. In a person count, each person adds 1 to at most `records` cells, and to no more cells
 //! than exist.
 //!
-//! If the query also has sums over rows, person counts are scaled up. Otherwise the noise that hides a person's many
-//! rows would swamp a count that the person changes by only 1.
+//! If the query also has sums over rows, person counts are scaled up before the noise is added. Otherwise the noise
+//! that hides a person's many rows would swamp a count that the person changes by only 1.
 //!
-//! Up to manifest version 9, every row was assumed to reach all tables, and every person `records` cells. That bound
-//! was conservative.
+//! Up to manifest version 9, every row was assumed to reach all tables, and every person to reach `records` cells. That
+//! bound was conservative.
 
 use super::{Person, QuerySpec, Tally, overlap};
 use crate::version::Version;
@@ -142,7 +142,7 @@ mod tests {
 
     /// Three counts with exclusive conditions need only the noise of one.
     #[test]
-    fn conditions_that_exclude_each_other_share_a_norm() {
+    fn sensitivities_of_mutually_exclusive_conditions_do_not_add_up() {
         let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };
         let tables = ["EWR", "JFK", "LGA"].map(|name| Tally { filter: Some(port(name)), ..rows() });
         let mut spec = QuerySpec { tables: tables.to_vec(), groups: Vec::new(), ..by_port() };
@@ -174,7 +174,7 @@ mod tests {
 
     /// With 16 rows per person, an unweighted person count would carry the noise of 16 rows.
     #[test]
-    fn person_counts_are_scaled_up_next_to_row_sums() {
+    fn person_counts_are_scaled_up_if_the_query_also_sums_rows() {
         let persons = Tally { persons: true, ..rows() };
         let weights_and_norm = |tables: &[Tally], records| {
             let person = Some(Person { column: "who".into(), records });

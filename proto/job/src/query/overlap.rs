@@ -6,14 +6,16 @@
 //! suffices. Every combination of the columns' values is assumed possible, which can only overestimate what a row
 //! reaches.
 //!
-//! All parties must get the same result, so manifest version 10 fixes the search order and the search budget.
+//! All parties must get the same result, so the search order and the search budget are part of the definition of
+//! manifest version 10, and must not change.
 
 use std::cmp::Reverse;
 
 use super::Filter;
 use super::partial_evaluation::{Columns, Condition};
 
-/// Maximum condition evaluations before the search settles for its upper bound; a few hundredths of a second.
+/// Maximum condition evaluations before the search settles for its upper bound. That many evaluations take a few
+/// hundredths of a second.
 const SEARCH_BUDGET: usize = 1 << 22;
 
 /// Returns the largest total weight of the tables that one row can reach. Each table is given as its condition and

@@ -68,9 +68,9 @@ impl PlanInputs<'_> {
         clip_norm: f64,
         noise_multiplier: f64,
     ) -> ReleaseParameters {
-        // The limit to which each coordinate is clamped and the integer width are sized for `units` privacy units per
-        // node. This suffices for larger tables too: measurements sample only about that many units, and the units'
-        // gradients rarely all add up in one coordinate.
+        // Both the per-coordinate clamp and the integer width are sized for `units` privacy units per node. This
+        // suffices for larger tables too: measurements sample only about that many units, and the units' gradients
+        // rarely all add up in one coordinate.
         let units = if self.is_large() { MAX_MEASURED_RECORDS } else { self.max_records };
         ReleaseParameters {
             clip_norm,
@@ -102,7 +102,8 @@ impl PlanInputs<'_> {
     }
 
     /// Plans a measurement operation, sampling large tables. `share` bounds a coordinate's expected total as a fraction
-    /// of the record count: the holdout fraction, or a per-record weight below 1.
+    /// of the record count. For example, `share` is the holdout fraction if only held-out records contribute, or a
+    /// record's weight if that is below 1.
     pub(super) fn plan_measurement(
         &self,
         kind: Operation,
@@ -119,7 +120,7 @@ impl PlanInputs<'_> {
         };
         let room = Some(self.max_coordinate_total(base_parameters.clip_norm, rate * share));
         let parameters = ReleaseParameters {
-            // Without noise a sample gains nothing.
+            // Without noise there is no privacy cost for sampling to reduce, so use all records.
             sampling_rate: if self.spec.privacy.mode.is_private() { rate } else { 1.0 },
             room: room.filter(|_| self.version.has_headroom()),
             ..base_parameters

@@ -18,7 +18,8 @@
 //! - 13: all jobs and queries with noise, which pay for dropouts and retries (in noise or privacy budget) only when
 //!   those happen; also the features in `version/thirteen.rs`.
 //!
-//! All other jobs have at most version 3.
+//! All other jobs have at most version 3. If an agency's software is older, a job can fall back to an earlier version
+//! that supports the job's features: see [`Version::known_for`].
 
 mod feature;
 pub(crate) mod legacy;
@@ -35,8 +36,7 @@ pub(crate) use twelve::has_holdout_split;
 /// The newest supported manifest version.
 pub const MANIFEST_VERSION: u32 = 13;
 
-/// The newest version for a job that trains from scratch with an explicit noise multiplier or no noise, unless it
-/// evaluates or needs [`Version::WITH_HEADROOM`].
+/// The number of [`Version::FRESH`].
 pub const FRESH_VERSION: u32 = 3;
 
 /// A supported manifest version.
@@ -47,7 +47,8 @@ impl Version {
     /// The newest version.
     pub const NEWEST: Self = Self(MANIFEST_VERSION);
 
-    /// The newest version for a job that trains from scratch with an explicit noise multiplier or no noise.
+    /// The version of a job that trains from scratch, unless [`Self::known_for`] selects a later one for the job's
+    /// features, noise, evaluation or table sizes.
     pub const FRESH: Self = Self(FRESH_VERSION);
 
     /// The first version that can continue another job's model.
@@ -111,7 +112,8 @@ impl Version {
         self.0
     }
 
-    /// Returns the version for a job with an explicit noise multiplier whose counts need no extra headroom.
+    /// Returns a job's fallback version, based on the features that the job uses. [`Self::known_for`] may select a
+    /// later version that all agencies support, for example because the job has noise or needs headroom.
     #[must_use]
     pub fn default_for(spec: &JobSpec, is_continuation: bool) -> Self {
         match (&spec.query, is_continuation) {
@@ -206,22 +208,22 @@ impl Version {
         self >= Self::WITH_HEADROOM
     }
 
-    /// Whether a query's sensitivity is bounded jointly over its tables. Up to version 9, the per-table bounds were
-    /// added.
+    /// Whether a query's sensitivity is bounded jointly over all tables of sums (`Tally`) that the query computes. Up
+    /// to version 9, the per-table bounds were added.
     #[must_use]
     pub fn has_tight_query_sensitivity(self) -> bool {
         self >= Self::WITH_DATES
     }
 
-    /// Whether every agency randomly samples the rows that it uses for each person. Up to version 9, older software
-    /// takes the first rows in its table.
+    /// Whether every agency randomly samples the rows that it uses for each person. A job of version 9 or earlier may
+    /// include nodes that have not been upgraded, and those nodes take each person's first rows.
     #[must_use]
     pub fn draws_rows_of_persons(self) -> bool {
         self >= Self::WITH_DATES
     }
 
-    /// Returns the privacy accountant. Versions up to 10 use only the Renyi divergence, which needs a tenth more noise
-    /// for the same guarantee.
+    /// Returns the privacy accountant. Versions up to 10 use only the Renyi divergence, which needs about 10 % more
+    /// noise for the same guarantee.
     #[must_use]
     pub fn accountant(self) -> Accountant {
         if self >= Self::WITH_LOSS_ACCOUNTANT { Accountant::Losses } else { Accountant::Renyi }
@@ -235,22 +237,24 @@ impl Version {
         self >= Self::TWELVE
     }
 
-    /// Whether held-out records cannot affect any bit of training sums, nor training records any bit of evaluations. Up
-    /// to version 10, such an effect was possible through the order of equal records.
+    /// Whether training sums are independent, bit for bit, of the held-out records, and the sums that evaluate a given
+    /// model are independent of the training records. Up to version 10, one part could affect the other through the
+    /// order of equal records.
     #[must_use]
     pub fn isolates_holdout(self) -> bool {
         self >= Self::WITH_LOSS_ACCOUNTANT
     }
 
-    /// Whether evaluations count each person once if at least `MIN_PERSONS_TO_COUNT_ONCE` persons are held out. Up to
-    /// version 10, a person weighed more the more the predictions for their records differed.
+    /// Whether evaluations count each person once, as the mean of their records, if at least
+    /// `MIN_PERSONS_TO_COUNT_ONCE` persons are held out. Up to version 10, a person's records were always summed and
+    /// clipped, which gave more weight to a person whose predictions fell into different bins.
     #[must_use]
     pub fn counts_persons_once(self) -> bool {
         self >= Self::WITH_LOSS_ACCOUNTANT
     }
 
     /// Whether the thresholds tolerate at least one colluder, as a job's epsilon assumes. In version 1,
-    /// `corrupt_fraction = 0` gave thresholds for no colluder.
+    /// `corrupt_fraction = 0` gave thresholds that tolerated no colluder.
     #[must_use]
     pub fn expects_a_colluder(self) -> bool {
         self.0 >= 2
@@ -284,7 +288,7 @@ impl Version {
     }
 
     /// Whether a job without noise waits for all of its agencies and may repeat a round. In version 1 its sums were
-    /// unmasked without the dropouts, so no round could be repeated.
+    /// unmasked even if agencies had dropped out, so no round could be repeated.
     #[must_use]
     pub fn repeats_exact_rounds(self) -> bool {
         self.0 >= 2

@@ -97,8 +97,9 @@ pub(super) static ALL: [Feature; 13] = [
 ];
 
 /// Returns whether a private job splits its privacy units into held-out and training parts. Such a job has a lower
-/// privacy cost under version 12, but also runs on older software. If the privacy unit is a whole agency, each agency
-/// contributes to every sum, so there is no split.
+/// privacy cost under version 12, but does not require it: with older software it runs under an earlier version,
+/// without that saving. If the privacy unit is a whole agency, each agency contributes to every sum, so there is no
+/// split.
 pub(crate) fn has_holdout_split(spec: &JobSpec) -> bool {
     spec.privacy.mode.is_private() && spec.evaluation.is_some() && spec.unit() != Unit::Silo
 }
@@ -110,7 +111,7 @@ mod tests {
     use crate::version::Version;
 
     #[test]
-    fn a_job_of_a_project_needs_version_12_and_its_model_stays_there() {
+    fn project_job_needs_version_12_and_its_model_stays_in_the_project() {
         let plain = crate::plan::tests::job(JOB);
         let job = crate::plan::tests::job(&format!("project = \"cardio\"\n{JOB}"));
         assert_eq!(Version::minimum_for(job.spec()), Version::TWELVE);

@@ -22,7 +22,7 @@ const MAX_NAMED_CLASSES: usize = 3;
 pub enum CardCalibration {
     /// No evaluation round measured the released model, or noise hid the result.
     NotMeasured,
-    /// From the evaluation round that measured the released model.
+    /// The calibration computed from the evaluation round that measured the released model.
     Measured(Calibration),
 }
 
@@ -123,7 +123,8 @@ fn describe(section: Section, calibration: &Calibration) -> Section {
         PredictionKind::Binary => "the outcome's rate for every record",
         PredictionKind::Classes => "the class shares for every record",
         PredictionKind::TopClass => {
-            // The wording is fixed. "Not counted" means that the evaluation does not measure the class shares.
+            // Stored cards contain this wording, so it must not change. "Not counted" means that the evaluation does
+            // not measure the class shares.
             "equal probabilities for all classes; the class shares would do at least as well, but are not counted"
         }
         PredictionKind::Event => "the same hazards for every record",
@@ -192,7 +193,7 @@ fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
 }
 
 /// Formats a probability as a percentage with at least two significant digits, and any other value with at least four.
-/// Very small values get fewer, because decimal places are limited to 4 and 9 respectively.
+/// Very small values get fewer, because decimal places are limited to 4 for percentages and 9 for other values.
 fn format_value(kind: PredictionKind, value: f64) -> String {
     let decimals = |value: f64, digits: i32| {
         if value.is_normal() {

@@ -101,7 +101,8 @@ pub struct Model {
     /// Whether the model predicts tokens. If so, losses are in bits per token and counts refer to text windows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tokens: bool,
-    /// The numeric target of a custom network, if any. Losses are then mean squared errors, and there is no accuracy.
+    /// The `model.target` of a custom network that predicts features instead of a label, if any. Losses are then mean
+    /// squared errors, and there is no accuracy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Target>,
     /// The pretrained model that the adapters belong to. Cards of jobs before manifest version 13 have none.
@@ -140,7 +141,8 @@ pub struct Privacy {
     pub promise: String,
     /// The privacy unit.
     pub unit: String,
-    /// Epsilon of the whole job against the aggregator with the tolerated colluders; absent in mode `none`.
+    /// Epsilon of the whole job against an aggregator that colludes with the maximum tolerated number of agencies;
+    /// absent in mode `none`.
     pub epsilon: Option<f64>,
     /// Delta of the whole job.
     pub delta: f64,
@@ -261,7 +263,8 @@ impl ModelCard {
     }
 
     /// Copies from `stated` the fairness details that only the aggregator can supply: any waiver of the fairness gate,
-    /// and the number of earlier jobs. Has no effect if the job does not compare groups.
+    /// and the number of earlier jobs with a fairness gate on the same dataset and label. Has no effect if the job does
+    /// not compare groups.
     #[must_use]
     pub fn with_stated_fairness(self, stated: Option<Fairness>) -> Self {
         let fairness = self.fairness.map(|derived| derived.with_stated(stated.unwrap_or_default()));
@@ -273,7 +276,7 @@ impl ModelCard {
     pub fn with_lineage(self, lineage: &Lineage) -> Self {
         let uses = || lineage.datasets_in_model().map(|(_, used)| used);
         let markings: BTreeSet<&str> = uses().flat_map(|used| used.markings()).collect();
-        // Deduplicate, because an earlier job often used the same dataset.
+        // Deduplicate, because a job often uses the same dataset as the job whose model it continues.
         let withdrawn: BTreeSet<String> =
             uses().filter_map(|used| used.withdrawn.clone()).collect();
         let origin = Origin {

@@ -53,9 +53,9 @@ impl Lineage {
         })
     }
 
-    /// Describes the datasets' terms of use and markings. Each is followed by the agencies that impose it, unless all
-    /// datasets with known terms have it. `predecessors` is this job's list of earlier jobs, as returned by
-    /// [`Self::jobs_with_predecessors`].
+    /// Describes the datasets' terms of use and markings (labels for handling restrictions, such as `CUI//SP-PRVCY`).
+    /// Each is followed by the agencies that impose it, unless all datasets with known terms have it. `predecessors` is
+    /// this job's list of earlier jobs, as returned by [`Self::jobs_with_predecessors`].
     fn describe_terms(&self, predecessors: &[Self]) -> Vec<String> {
         let uses = once(self).chain(predecessors).flat_map(|job| &job.datasets);
         let uses = uses.filter(|used| used.rounds > 0);
@@ -117,7 +117,7 @@ impl DatasetUse {
         let version = match &self.versions[..] {
             [] => "-".to_owned(),
             [only] => short_hash(only),
-            [.., last] => format!("{}, {} earlier", short_hash(last), self.versions.len() - 1),
+            [.., last] => format!("{} and {} more", short_hash(last), self.versions.len() - 1),
         };
         let usage = match self.rounds {
             0 => "no".to_owned(),

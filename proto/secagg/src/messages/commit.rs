@@ -79,16 +79,16 @@ impl Wire for RoundStart {
 }
 
 /// The shares that one node deals to one peer. The dealer signs the parcel as part of its commit, the aggregator signs
-/// it as part of the relay, and the seal authenticates it to the holder. If a parcel is invalid, the two signed
-/// messages show whether it was altered in transit (see [`crate::Evidence`]).
+/// it as part of the relay, and AES-GCM authenticates the encrypted shares to the holder. If a parcel is invalid, the
+/// two signed messages show whether it was altered in transit (see [`crate::Evidence`]).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareParcel {
     /// The dealer u.
     pub from: NodeIndex,
     /// The holder v.
     pub to: NodeIndex,
-    /// The holder's slot (Shamir x-coordinate). It is determined by the graph of which nodes are peers, and is included
-    /// so that a verifier without the graph can check the shares.
+    /// The holder's slot (Shamir x-coordinate). It is determined by the communication graph, and is included so that a
+    /// verifier without the graph can check the shares.
     pub slot: u8,
     /// The truncated commitment `H("edge tag", edge_uv)` to the pair's edge. Dealer and holder publish the same value.
     pub edge_tag: [u8; 16],
@@ -129,7 +129,7 @@ impl ShareParcel {
 /// One peer's part of a [`RoundCommit`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitEntry {
-    /// The edge to the peer, sealed under the escrow seed; stays at the aggregator.
+    /// The edge shared with the peer, encrypted under the escrow seed. The aggregator keeps it and does not relay it.
     pub sealed_edge: [u8; 32],
     /// The parcel that is relayed to the peer.
     pub parcel: ShareParcel,
@@ -147,7 +147,7 @@ pub struct RoundCommit {
     /// Hashes of the shares that the node keeps for itself: of the self seed, then of the escrow seed. `None` in the
     /// sparse graph, where a dealer keeps no share.
     pub own_share_hashes: Option<[Digest; 2]>,
-    /// One entry per peer in the cohort, in ascending order.
+    /// One entry per peer in the cohort, sorted by the peer's node index.
     pub entries: Vec<CommitEntry>,
     /// Signature over [`super::quorum_statement`] of the context.
     pub quorum_signature: Signature,
@@ -288,8 +288,8 @@ impl Wire for ShareRelay {
 /// continues without those dealers, and the upload grant that it receives (the aggregator's list of the nodes that may
 /// upload) must not include them.
 ///
-/// A complaint cannot be proved, because the share key is symmetric. The aggregator keeps the complaining node, the
-/// accused dealer or both out of the upload grant, and reports both nodes as disputed.
+/// A complaint cannot be proved, because the share key is symmetric. The aggregator excludes the complaining node, the
+/// accused dealer or both from the upload grant, and reports both nodes as disputed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Complaint {
     /// The attempt's context hash.

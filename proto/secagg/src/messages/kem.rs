@@ -12,9 +12,9 @@ use crate::ids::{NodeIndex, NodeSet};
 pub const KEM_CIPHERTEXT: usize = 1088;
 
 /// An ML-KEM encapsulation that node `from` made for the public key of node `to`, with `from`'s confirmation that it
-/// holds the shared secrets of this direction. The signature makes the ciphertext as authentic as the signed hello
-/// messages from the first half of the set-up, so that breaking X25519 alone does not enable a man-in-the-middle
-/// attack.
+/// holds both the pair's X25519 secret and the encapsulated secret. The signature makes the ciphertext as authentic as
+/// the signed hello messages from the first half of the set-up, so that breaking X25519 alone does not enable a
+/// man-in-the-middle attack.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KemParcel {
     /// The node that encapsulated.
@@ -61,7 +61,8 @@ impl KemParcel {
     }
 }
 
-/// Declares a list of parcels, with one type for node to aggregator and one for aggregator to node.
+/// Declares a message type that holds a list of parcels. It is used once for each direction between node and
+/// aggregator.
 macro_rules! parcels {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*

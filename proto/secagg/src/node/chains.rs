@@ -25,7 +25,7 @@ pub const MAX_STEPS_AHEAD: u64 = 1 << 16;
 ///
 /// The step number of a chain is `round * max_attempts + attempt`; using a step irreversibly advances every chain past
 /// it. A node that was absent catches up by advancing its ratchets to the current step. Store the epoch
-/// ([`Self::to_secret_bytes`]) before the commit of an attempt is sent.
+/// ([`Self::to_secret_bytes`]) before the node sends its commit message, which is its first message in an attempt.
 pub struct NodeEpoch {
     roster: Digest,
     size: u16,
@@ -133,7 +133,7 @@ impl NodeEpoch {
     /// Reads what [`Self::to_secret_bytes`] wrote.
     ///
     /// # Errors
-    /// [`Fault::Misuse`] if the bytes are damaged or of another roster.
+    /// [`Fault::Misuse`] if the bytes are damaged or belong to another roster.
     pub fn from_secret_bytes(roster: &Roster, bytes: &[u8]) -> Result<Self, Fault> {
         let damaged = |_| Fault::misuse("the stored epoch is damaged; begin a new epoch");
         let epoch = Self::read(&mut Reader::new(bytes), roster).map_err(damaged)?;

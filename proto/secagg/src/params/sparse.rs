@@ -14,8 +14,8 @@
 //! node's self mask, so the component's sum stays hidden.
 //!
 //! The term `ceil((q_k + k - 1.25) / 2)` ensures that a node's self seed and escrow seed are never both reconstructed.
-//! Honest neighbours reveal a share of one seed and corrupt neighbours of both. That is `k + q_k` shares in all, fewer
-//! than twice `shamir_t`.
+//! Each honest neighbour reveals its share of one seed, and each corrupt neighbour reveals its shares of both. That is
+//! `k + q_k` shares in all, fewer than twice `shamir_t`.
 //!
 //! **Why q_m is computed over all N nodes.** Any m ring positions hold a uniform m-subset of the N nodes, and there are
 //! N windows of k/2 positions and N windows of k positions around a node. The union bound over all windows is N times
@@ -35,7 +35,7 @@ pub(super) const MAX_DEGREE: u16 = 254;
 /// union bound over all nodes.
 const CORRECTNESS_BITS: u32 = 20;
 
-/// The solver's security level and share accounting.
+/// The solver's security level and the number of shares that a dealer keeps for itself.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SolverSettings {
     /// The probability that the graph leaves at least one node unprotected is at most `2^-security_bits`.
@@ -55,8 +55,7 @@ pub(super) fn is_valid_degree(degree: u16, n: u16) -> bool {
     (2..=MAX_DEGREE).contains(&degree) && degree.is_multiple_of(2) && degree.saturating_add(1) < n
 }
 
-/// The least `shamir_t` that protects `n` nodes with `corrupt` corrupt ones
-/// among them in the graph of this degree.
+/// Returns the smallest secure `shamir_t` for a graph of this degree with `n` nodes, of which `corrupt` are corrupt.
 pub(super) fn min_shamir_t(n: u16, corrupt: u16, degree: u16, settings: SolverSettings) -> u16 {
     let bound = per_node_bound(n, settings.security_bits + 1);
     let max_corrupt_among =

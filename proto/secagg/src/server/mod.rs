@@ -222,7 +222,7 @@ impl ServerRound {
         }
     }
 
-    /// The nodes whose answer the running phase still waits for.
+    /// Returns the nodes that have yet to respond in the current phase.
     #[must_use]
     pub fn waiting_for(&self) -> NodeSet {
         match &self.stage {
@@ -323,7 +323,7 @@ enum Stage {
     Aborted,
 }
 
-/// The phase in which a message is due; `None` for those of the epoch set-up.
+/// Returns the phase in which a message is expected, or `None` for a message of the key epoch setup.
 fn phase_of(kind: Kind) -> Option<ServerPhase> {
     match kind {
         Kind::RoundCommit => Some(ServerPhase::Committing),

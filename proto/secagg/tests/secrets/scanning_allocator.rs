@@ -5,8 +5,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-/// Maximum number of 16-byte patterns watched per thread. Patterns are stored bit-inverted. Otherwise the scan would
-/// find their own stack copies, which padding bytes can carry to the heap.
+/// Maximum number of 16-byte patterns watched per thread. Patterns are stored bit-inverted. Otherwise the test's own
+/// copies on the stack could reach the heap as padding bytes, and be counted as unwiped secrets.
 const MAX_PATTERNS: usize = 8;
 
 thread_local! {
@@ -43,8 +43,8 @@ unsafe impl GlobalAlloc for ScanningAllocator {
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        // SAFETY: the block is live until it is given back below, has `layout.size()`
-        // bytes, and all of them are initialised, because `alloc` gave out zeros.
+        // SAFETY: the block is live until it is freed below, has `layout.size()` bytes, and all of them are
+        // initialised, because `alloc` zeroed the block.
         Self::scan_block(unsafe { std::slice::from_raw_parts(block, layout.size()) });
         // SAFETY: the caller keeps the contract of `GlobalAlloc::dealloc`.
         unsafe { System.dealloc(block, layout) }

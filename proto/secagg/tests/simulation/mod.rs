@@ -4,8 +4,8 @@
 //!
 //! One seed determines the delays, disconnects, partitions, duplicate frames, slow nodes, deadlines, and crashes before
 //! and after each durable write. Key pairs come from the cryptographic library's generator, so a run must not depend on
-//! their bytes: a seed always gives the same event trace. The sparse graph does depend on the keys, so for it only the
-//! plan is reproducible.
+//! their bytes: a seed always gives the same event trace. The sparse graph does depend on the keys, so in a run with a
+//! sparse graph the seed reproduces the `Plan` but not the event trace.
 //!
 //! ```text
 //! plan                  parameters derived from the seed
@@ -28,7 +28,12 @@
 //! Regression tests for failures that the simulation found are at the end. Any kind of frame may be duplicated,
 //! including upload requests, uploads and chunks of the sum.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 mod aggregator;
 mod checks;
@@ -195,7 +200,7 @@ fn run_recovers_from_a_crash_at_every_durable_step() {
             plan.thresholds.u_min = floor;
             let world = run(Plan { crash_at: Some(point), ..plan });
             assert_eq!(world.crashes, 1, "{point:?} is never reached");
-            // All parties restart and attempts remain, so no round is lost.
+            // The crashed party restarts and the attempt limit is not exhausted, so every round completes.
             assert_eq!(world.ending, Some(Ending::Done), "{point:?}");
             assert_eq!(world.checks.rounds(), 2, "{point:?}");
         }
@@ -246,8 +251,8 @@ fn every_frame_may_be_repeated() {
     assert_eq!(found, Vec::<String>::new());
 }
 
-/// A sparse graph in which as many nodes are missing as the quorum allows: some node
-/// is left with too few holders of its shares. No party is to blame for that.
+/// In a sparse graph, if as many nodes drop out as the quorum allows, too few holders of some node's shares may remain.
+/// No party is to blame for that.
 #[test]
 fn a_sparse_graph_with_many_missing_nodes_blames_nobody() {
     let found = violations(|seed| {

@@ -5,7 +5,12 @@
 //! are covered through the exact frames of rounds with fixed keys and randomness. `tests/interop/check_vectors.py`
 //! recomputes all vectors.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 mod frames;
 mod rounds;
@@ -53,7 +58,7 @@ fn set(nodes: &NodeSet) -> String {
     list(nodes.iter().map(number))
 }
 
-// Fixed values that differ from field to field.
+// Helpers that give each message field a distinct, deterministic value.
 
 fn fill<const B: usize>(name: &str) -> [u8; B] {
     let seed = hash(name, &[]).0;
@@ -356,7 +361,8 @@ fn view_fields(view: &RoundView) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Everything that is hashed in an epoch and at the start of a round, for one roster.
+/// Returns test vectors for the hashes that are computed during epoch setup and at the start of a round, for one
+/// roster.
 fn contexts() -> Vec<String> {
     let roster = roster(Thresholds::complete_graph(N, 0.2, 0.2, 4).unwrap());
     let start = EpochStart::new(&roster, &identity(u16::MAX), 3, 1, nodes(N, &[1]));

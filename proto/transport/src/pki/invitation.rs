@@ -16,7 +16,7 @@ pub struct Invitation {
     pub token: EnrolmentToken,
 }
 
-/// Text that is not an invitation. No variant repeats the text, which may hold a token.
+/// An error from parsing an invitation. No message quotes the input, which may hold a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvitationError {
     /// The text does not consist of an address followed by a token.
@@ -69,7 +69,7 @@ impl Invitation {
         let (member, until) = (token.member(), token.expires().map(utc).unwrap_or_default());
         Zeroizing::new(format!(
             "# Invitation of {member} to a Tributary federation. It works once, until {until}.\n\
-             # Keep it secret: its first user becomes {member}.\n\
+             # Keep it secret: whoever uses it first is enrolled as {member}.\n\
              # Next: {command}\n\
              {aggregator}\n{token}\n"
         ))

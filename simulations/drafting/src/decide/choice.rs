@@ -133,15 +133,15 @@ pub(crate) fn feature(
     }
     categories::feature(column, context.threshold).ok_or_else(|| {
         let reason = format!(
-            "has no value that occurs in at least {}, and a model may not list rarer values",
+            "has no value that occurs in at least {}, and a model is not allowed to list rarer values",
             context.threshold
         );
         LeftOut { remedy: Remedy::None, ..LeftOut::new(reason, true) }
     })
 }
 
-/// Leaves out columns that are empty or constant, or that contain dates, free text, or words among numbers with decimal
-/// commas.
+/// Leaves out columns that are empty or constant, that contain dates or free text, or that mix non-numeric cells with
+/// numbers written with a decimal comma.
 fn check_content(column: &Column, is_numeric: bool, threshold: Threshold) -> Result<(), LeftOut> {
     if column.present() == 0 {
         return Err(LeftOut::new("is empty", false));
@@ -242,8 +242,8 @@ fn check_leak(
         None => return Ok(()),
         Some(Leak::ConstantPerValue) => {
             suggest_person(column, context.threshold, plan);
-            // A measurement that is made once for each person, such as a birth weight, also has the same target in all
-            // rows of each value, but is not a leak.
+            // If a column is measured once per person, as birth weight is, rows with the same value can also share the
+            // same target. Such a column is not a leak.
             let is_measurement =
                 column.is_nearly_numeric() && identifier.is_none() && !is_dense(column);
             let is_personal = column.values().filter(|value| value.persons == 1).count() * 2

@@ -49,7 +49,7 @@ pub(crate) struct Measurements {
 }
 
 impl Measurements {
-    /// Separates the sentinels of a column from its other numbers. With `None`, every number is kept.
+    /// Separates the sentinels of a column from its other numbers. If `strictness` is `None`, every number is kept.
     pub fn new(column: &Column, strictness: Option<Strictness>) -> Self {
         let numbers = &column.numbers;
         let mut sorted: Vec<f64> = column
@@ -97,7 +97,8 @@ impl Measurements {
         self.sorted.iter().sum::<f64>() / self.sorted.len().max(1) as f64
     }
 
-    /// Whether the sentinels are so far out that they cannot be top-coded values, such as an income of "99999 or more".
+    /// Whether there are sentinels and each lies below `min` or far above `max`, so that they cannot be top-coded
+    /// values, such as an income of "99999 or more".
     pub fn has_remote_sentinels(&self) -> bool {
         let margin = FEATURE_STRICTNESS.gap * (self.max - self.min);
         let is_remote =
@@ -110,7 +111,7 @@ impl Measurements {
         self.sentinels.iter().map(|(number, _)| format_number(*number)).collect()
     }
 
-    /// A sentence without its full stop that names the sentinels of `column`.
+    /// Describes the sentinels of `column` in one sentence, without a final full stop.
     pub fn describe_sentinels(&self, column: &str) -> String {
         let rows: u64 = self.sentinels.iter().map(|(_, rows)| rows).sum();
         format!(
@@ -128,7 +129,7 @@ pub(crate) fn count_of_rows(rows: u64) -> String {
     format!("{} {}", format_thousands(rows), if rows == 1 { "row" } else { "rows" })
 }
 
-/// A number in plain digits, or with an exponent if those would be too many.
+/// Formats a number in decimal notation, or in scientific notation if the decimal form would be too long.
 fn format_number(number: f64) -> String {
     let plain = number.to_string();
     if plain.len() > 24 { format!("{number:e}") } else { plain }
@@ -166,8 +167,8 @@ fn negative_codes(lowest: &[(f64, u64)]) -> usize {
     if negative < lowest.len() && lowest.iter().take(negative).all(is_code) { negative } else { 0 }
 }
 
-/// How many of the lowest values are the survey codes -7, -8 and -9, in a column whose other numbers are not negative. A
-/// measurement that reaches -7 would have values between there and 0.
+/// How many of the lowest values are the survey codes -7, -8 and -9, in a column whose other numbers are not negative.
+/// A measurement that reaches -7 would also have values between -7 and 0.
 fn small_negative_codes(lowest: &[(f64, u64)]) -> usize {
     let is_code = |(number, rows): &&(f64, u64)| [-9.0, -8.0, -7.0].contains(number) && *rows > 1;
     let codes = lowest.iter().take_while(is_code).count();

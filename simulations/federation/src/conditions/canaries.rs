@@ -35,7 +35,8 @@ pub struct Canaries {
     /// Number of canaries for each entry of `repeats`.
     #[serde(default = "default_count")]
     pub count: usize,
-    /// For each entry `n`, `count` canaries are planted, each `n` times in the texts of a single agency.
+    /// Repetition counts. For each entry `n`, `count` distinct canaries are generated, and each of them is inserted `n`
+    /// times into one agency's texts.
     #[serde(default = "default_repeats")]
     pub repeats: Vec<usize>,
 }
@@ -95,7 +96,8 @@ impl Canaries {
         }
     }
 
-    /// Adds canaries to this run's generated tables, and writes the table of secrets to measure.
+    /// Adds canaries to this run's generated training tables, and writes the canaries and the reference secrets to a
+    /// separate table for [`Self::measure`].
     ///
     /// # Errors
     /// If a table cannot be read or written.

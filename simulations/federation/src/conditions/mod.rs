@@ -35,9 +35,9 @@ pub struct Conditions {
 
 /// A scheduled crash of an agency's process, with an optional restart.
 ///
-/// The process is killed, as by SIGKILL, during secure round `from_round`: after it has distributed its keys for the
-/// round and before it sends its vector. Only durable state survives. It restarts in time for `to_round`, if that is
-/// set. Rounds count from 0 and include the statistics round.
+/// The process is killed, as by SIGKILL, during round `from_round`: after it has distributed its keys for the round and
+/// before it sends its vector. Only durable state survives. It restarts in time for `to_round`, if that is set. Rounds
+/// count from 0 and include the statistics round.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fault {
@@ -45,7 +45,7 @@ pub struct Fault {
     pub agency: String,
     /// The round in which the agency crashes.
     pub from_round: u32,
-    /// The first round in which the agency participates again.
+    /// The first round in which the agency participates again. If omitted, the crash is permanent.
     #[serde(default)]
     pub to_round: Option<u32>,
 }
@@ -54,7 +54,7 @@ pub struct Fault {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
-    /// Add the vectors without masks. Masks cancel in a sum, so the result is bit-identical.
+    /// Add the vectors without masks. Masks cancel in a sum, so the result is bit-identical to that of `full`.
     #[default]
     Sums,
     /// Run the full secure aggregation protocol, as real agencies do.
@@ -87,8 +87,8 @@ impl Conditions {
         is_attacked
     }
 
-    /// Returns an agency's group in a training round, or 0 if the defence uses no groups. The groups differ in size by
-    /// at most one, and are redrawn in each round.
+    /// Returns the index of an agency's group in a training round, or 0 if the defence uses no groups. The groups
+    /// differ in size by at most one, and are redrawn in each round.
     #[must_use]
     pub fn group(&self, cohort: &[usize], agency: usize, round: u32, seed: u64) -> usize {
         let groups = self.groups();

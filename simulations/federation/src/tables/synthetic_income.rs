@@ -1,8 +1,9 @@
 //! Synthetic income data, for demonstrating a model's bias by sex without downloads.
 //!
 //! The output is a folder of CSV files with the same layout as for real tables. Income depends on work, education and
-//! sex roughly as in a census, and all agencies share one distribution. Rows can be removed selectively at some
-//! agencies, a bias that neither the remaining rows nor local accuracy reveals. This module is independent of jobs.
+//! sex roughly as in a census, and all agencies share one distribution. Rows of high-income women can be removed at
+//! some agencies. This bias is hard to notice, because the remaining rows are correct and the model is still accurate
+//! on them. This module is independent of jobs.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -23,12 +24,14 @@ const HEADER: &str = "age,school,hours,occupation,married,sex,income\n";
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SyntheticIncome {
-    /// Number of people at each agency.
+    /// Number of people per agency, before `lost` removes any: one number for all, or a list in the order of the job's
+    /// `agencies`.
     pub people: PerAgency,
-    /// Per agency, the fraction of high-income women whose rows are removed. The default is 0.
+    /// Maps an agency's name to the fraction of high-income women whose rows are removed from its training table.
+    /// Unlisted agencies lose no rows.
     #[serde(default)]
     pub lost: BTreeMap<String, f64>,
-    /// People in the test table, drawn equally from all agencies with no rows removed.
+    /// Number of people in the test table, drawn from all agencies in equal parts. `lost` does not apply to this table.
     #[serde(default = "default_test_people")]
     pub test_people: u32,
     /// Seed of the generator. The same seed gives the same files.

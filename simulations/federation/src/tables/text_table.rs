@@ -26,7 +26,8 @@ pub struct TextTable<'a> {
 }
 
 impl<'a> TextTable<'a> {
-    /// Opens a file with all of its own and derived columns. A job's numeric columns are converted to plain numbers.
+    /// Opens a file with all of its own and derived columns. Formatted numbers become plain numbers in the columns for
+    /// which the file's mapping gives a number format.
     pub fn open(file: &'a TableFile) -> Result<Self, SimulationError> {
         let mut table = file.open().map_err(|e| file.explain_error(&e))?;
         let names = match table.names() {
@@ -192,7 +193,7 @@ mod tests {
     #[test]
     fn read_errors_name_the_file_and_line() {
         for (text, expected) in [
-            ("a,b\n1,2\n1\n", "line 3: the row has 1 cell(s), but the header has 2"),
+            ("a,b\n1,2\n1\n", "line 3: the row has 1 cell, but the header has 2"),
             ("", "the table is empty"),
         ] {
             let error = copy_as_csv(text).unwrap_err().to_string();

@@ -29,7 +29,7 @@ pub(super) fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
     run.and_then(|run| run.tables).unwrap_or_default()
 }
 
-/// Reads a table in the first of the three formats that gives no error.
+/// Reads a table in the first of three candidate formats that gives no error.
 pub(super) fn load_any(
     table: (&Path, RetainedColumns<'_>),
     [first, others @ ..]: &[TableFormat; 3],
@@ -51,7 +51,7 @@ pub(super) fn load_any(
     found
 }
 
-/// Reads a table as the test table of a run is read, but without dropping a row.
+/// Reads a table in the same way as a run's test table, but keeps every row.
 fn load(
     (path, extras): (&Path, RetainedColumns<'_>),
     format: &TableFormat,

@@ -1,5 +1,5 @@
-//! Evaluates the learning curve of a fine-tuned model in the background during training. It uses cores that are idle at
-//! the end of each round, or throughout if there are more cores than agencies.
+//! Evaluates the learning curve of a fine-tuned model in the background during training. The evaluation uses idle
+//! cores. Some cores are idle at the end of each round, and some are always idle if there are more cores than agencies.
 //!
 //! Background results need not be trusted. Each result is cached under the hash of its parameters, and is used only if
 //! replaying the evidence gives the same parameters. The replay computes missing results and reports any errors.
@@ -14,7 +14,8 @@ use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
 use super::curve::CurveSchedule;
 use super::model_evaluator::{ModelEvaluator, has_base};
 
-/// Maximum number of queued states, and of their parameters in total. Further states are left to the replay.
+/// The maximum number of queued states, and the maximum total number of parameters in them. States that do not fit are
+/// evaluated later, during the replay.
 const QUEUE_LIMITS: (u64, u64) = (32, 1 << 25);
 
 /// A thread that evaluates submitted states.

@@ -94,7 +94,7 @@ pub fn result(summary: &Summary) -> String {
     let [better, worse] =
         if summary.less_is_better() { ["below", "above"] } else { ["above", "below"] };
     let lower = if summary.less_is_better() { "higher" } else { "lower" };
-    let is_loss_equal =
+    let is_loss_no_worse =
         summary.pooled_test_log_loss.is_some_and(|pooled| !has_higher_loss(summary, pooled));
     let to_pooled = match summary
         .pooled_quality()
@@ -105,7 +105,7 @@ pub fn result(summary: &Summary) -> String {
         Some(gap) if gap > 0.000_5 => {
             format!(": {gap:.3} {worse} a model trained on pooled data without privacy")
         }
-        Some(_) if is_loss_equal && summary.warning_count() == 0 => {
+        Some(_) if is_loss_no_worse && summary.warning_count() == 0 => {
             ": as good as a model trained on pooled data without privacy".to_owned()
         }
         Some(_) => {
@@ -173,7 +173,7 @@ mod tests {
         bad.test_auc = Some(0.60);
         assert!(headline(&bad).contains("does not beat"));
         assert!(result(&bad).contains("but 0.110 below the best single-agency model"));
-        // The report does not advise against a model that has not finished training.
+        // The report omits an unfavourable comparison with single-agency models unless training has converged.
         bad.learning_curve.truncate(2);
         let (words, gain) = (headline(&bad) + &result(&bad), format_gain(&bad, 0.71));
         assert!(words.contains("too few evaluations") && gain == "not known yet", "{words}");

@@ -65,8 +65,8 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
         verdict.record_check("released", format!("{at} {text}"));
     }
     if !checked.same_documents_version {
-        let text = "another software version wrote the provenance documents: which model, job and datasets they name \
-            was checked, but their other contents were NOT. Verify them with the software version that wrote them";
+        let text = "another software version wrote the provenance documents: the model, job and datasets they name \
+            were checked, but their other contents were NOT. Verify them with the software version that wrote them";
         verdict.record_check("format", text.to_owned());
     }
     // Free the model, which may take gigabytes, before replaying the evidence.
@@ -105,9 +105,9 @@ fn read(dir: &Path, verdict: &mut Verdict) -> Result<BTreeMap<String, Vec<u8>>, 
         if entry.file_type().map_err(SimulationError::io(&path))?.is_file() {
             files.insert(name, std::fs::read(&path).map_err(SimulationError::io(&path))?);
         } else {
-            verdict
-                .findings
-                .push(format!("{name}: added: a release must not contain folders or links"));
+            verdict.findings.push(format!(
+                "{name}: added after signing: a release must not contain folders or links"
+            ));
         }
     }
     Ok(files)

@@ -78,7 +78,7 @@ fn check_model_and_card(
     Ok(())
 }
 
-/// Recomputes one job's lineage, taking those of earlier jobs as stated.
+/// Recomputes one job's lineage, assuming that the release states the lineages of earlier jobs correctly.
 fn recompute(
     (stated, predecessors): (&Lineage, &[Lineage]),
     run: &RunDir,
@@ -116,7 +116,7 @@ fn recompute(
     }
     let agencies_without_source = agencies_without_statement(replayed, &sources(run, replayed)?);
     if !agencies_without_source.is_empty() {
-        let text = "their software is older, or their source statements were omitted; an omitted statement is in its \
+        let text = "their nodes predate source statements, or the evidence omits them; an omitted statement is in its \
             agency's audit log";
         verdict.record_check(
             "sources",

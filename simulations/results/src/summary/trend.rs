@@ -14,7 +14,7 @@ const MIN_POINTS: usize = 5;
 const SIGNIFICANCE: f64 = 0.01;
 /// Smallest improvement worth more rounds: relative for the loss, and absolute for AUC, accuracy or explained variance.
 const MIN_GAIN: f64 = 0.005;
-/// The value that replaces `MIN_GAIN` for a run whose rounds and learning rate are at least the defaults.
+/// The value that replaces `MIN_GAIN` for a run with `has_default_training`.
 const MIN_GAIN_WITH_DEFAULTS: f64 = 0.01;
 
 /// The properties of a run, besides its learning curve, that determine whether more training would help.
@@ -22,7 +22,7 @@ const MIN_GAIN_WITH_DEFAULTS: f64 = 0.01;
 pub struct RunProperties {
     /// Whether early stopping ended the run.
     pub stopped_early: bool,
-    /// Whether the run's rounds and learning rate are at least the defaults.
+    /// Whether both `rounds` and `rounds * learning_rate` are at least as large as with the job's default settings.
     pub has_default_training: bool,
     /// Whether the run uses differential privacy.
     pub is_private: bool,
@@ -51,8 +51,8 @@ pub enum Gain {
 impl Convergence {
     /// Assesses the convergence of a run. A differentially private run with `has_default_training` counts as converged.
     /// Its curve rises to the end whatever the number of rounds, because each round spends more of the privacy budget,
-    /// and the default number of rounds already balances further training against the extra noise per round that it
-    /// would need.
+    /// and the default number of rounds already balances the benefit of more rounds against the larger noise that each
+    /// round would then need.
     pub fn from_run(curve: &[CurvePoint], run: RunProperties) -> Self {
         match run {
             RunProperties { stopped_early: true, .. }
@@ -65,7 +65,7 @@ impl Convergence {
         }
     }
 
-    /// Assesses a learning curve by its second half, or at least its last five points.
+    /// Assesses a learning curve by its second half, or by its last five points if the second half has fewer.
     pub fn from_curve(curve: &[CurvePoint]) -> Self {
         Self::with_thresholds(curve, MIN_GAIN, MIN_GAIN)
     }
@@ -84,7 +84,7 @@ impl Convergence {
             .filter(|relative_gain| *relative_gain >= min_loss_share);
         let metric =
             |p: &CurvePoint| Some((p.round, p.test_explained.or(p.test_auc).or(p.test_accuracy)?));
-        // A model that is measured by squared error has no quality metric besides its loss.
+        // If any point has none of these three metrics, only the loss is tested.
         let metric: Option<Vec<_>> = points.iter().map(metric).collect();
         let quality =
             metric.and_then(|metric| significant_rise(&metric)).filter(|gain| *gain >= min_gain);

@@ -31,7 +31,8 @@ pub struct Quality {
     pub auc: f64,
     /// Accuracy over all these records, at threshold 0.5.
     pub accuracy: f64,
-    /// Mean AUC within each agency that can train alone and has held-out records of both classes.
+    /// Mean of the per-agency AUCs, over the agencies that have held-out records of both classes and enough training
+    /// records to train alone (at least five of each class).
     pub own_auc: f64,
     /// Mean accuracy within the same agencies.
     pub own_accuracy: f64,
@@ -43,7 +44,7 @@ pub struct Quality {
 pub struct Run {
     /// The name of the sweep.
     pub problem: String,
-    /// The cell's name, which is also used for its files.
+    /// The name of the run's [`Cell`] (one combination of settings and seed), which is also used for its files.
     pub name: String,
     pub what: TrainingMethod,
     /// The privacy mode or algorithm, followed by the varied settings.
@@ -67,7 +68,7 @@ pub struct Run {
     /// Learning rates of the first and last round.
     pub learning_rate: (f32, f32),
     pub momentum: f32,
-    /// Median wall-clock time of a secure round, training at all nodes included.
+    /// Median wall-clock time of a federated round, including training at all nodes.
     pub round_millis: Option<f64>,
     /// Wall-clock time.
     pub seconds: f64,
@@ -95,7 +96,8 @@ pub struct Run {
     /// The primary metric by number of completed rounds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub curve: Vec<(u32, f64)>,
-    /// Epsilon charged after each secure round, if a curve is recorded.
+    /// Cumulative epsilon after each round, including statistics and evaluation rounds. Empty unless a curve is
+    /// recorded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub epsilon_by_round: Vec<f64>,
     /// The values of the varied settings, except mode and epsilon.
@@ -162,7 +164,8 @@ pub struct Row {
 
 impl Row {
     /// Returns the mean and standard deviation of the primary metric, and its display name. The first available one is
-    /// used: bits per token, explained share, squared error, mean accuracy of the sites, AUC or accuracy.
+    /// used: bits per token, R squared or explained deviance, squared error, mean accuracy of the sites, AUC or
+    /// accuracy.
     pub fn quality(&self) -> ((f64, f64), &'static str) {
         let order = [
             ("bits", "bits per token"),
@@ -242,7 +245,7 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
     rows
 }
 
-/// A metric: its column name, display name, display factor, decimal places and accessor.
+/// A metric: its column name, display name, multiplier for display, decimal places and accessor.
 pub type Figure = (&'static str, &'static str, f64, usize, fn(&Run) -> Option<f64>);
 
 /// All metrics. Each becomes a column if any run has it. A site is an agency, and per-agency offsets are added to the
@@ -327,10 +330,13 @@ fn by_site(rows: &[Row], runs: &[Run]) -> String {
             let auc =
                 aucs.map_or(String::new(), |aucs| format!(", {:.3}", mean_and_deviation(&aucs).0));
             let line = lines.entry(agency).or_insert_with(|| vec![agency.clone()]);
+            // An agency has no result in a configuration with fewer agencies.
+            line.resize(header.len() - 1, "-".to_owned());
             line.push(format!("{:.1}{auc}", mean_and_deviation(&accuracies).0));
         }
     }
     let header: Vec<&str> = header.iter().map(String::as_str).collect();
+    lines.values_mut().for_each(|line| line.resize(header.len(), "-".to_owned()));
     let lines: Vec<_> = lines.into_values().collect();
     format!(
         "Accuracy in % and AUC on each agency's own held-out records:\n\n{}\n",
@@ -357,4 +363,22 @@ pub fn mean_and_deviation(values: &[f64]) -> (f64, f64) {
     let mean = values.iter().sum::<f64>() / n;
     let squares: f64 = values.iter().map(|v| (v - mean).powi(2)).sum();
     (mean, if values.len() < 2 { 0.0 } else { (squares / (n - 1.0)).sqrt() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agency_missing_from_one_configuration_keeps_its_values_in_the_right_columns() {
+        let run = |mode: &str, agency: &str| Run {
+            what: TrainingMethod::Federated,
+            mode: mode.to_owned(),
+            sites: [(agency.to_owned(), Site { accuracy: 0.75, auc: None })].into(),
+            ..Run::default()
+        };
+        let runs = [run("none", "north"), run("record", "south")];
+        let text = by_site(&rows(&runs), &runs);
+        assert!(text.contains("| north | 75.0 | - |\n| south | - | 75.0 |"), "{text}");
+    }
 }

@@ -85,8 +85,9 @@ impl<'a> Runner<'a> {
         let points = experiment.curve.unwrap_or(DEFAULT_CURVE_POINTS);
         let has_other_curve = cell.method == TrainingMethod::Federated && points != legacy_points;
         let curve = has_other_curve.then(|| format!("curve {points}"));
-        // `sites` changes the test tables of personalised models. With numeric predictions, the cached run does not
-        // show which tables were used, so `matches_sites_setting` cannot detect the change.
+        // With the `sites` setting, personalised models are evaluated on each agency's own test table instead of the
+        // common one. With numeric predictions, the cached run does not show which tables were used, so
+        // `matches_sites_setting` cannot detect the change.
         let is_personalised =
             cell.method == TrainingMethod::Federated && !cell.job.training.personal.is_empty();
         let sites =
@@ -104,8 +105,9 @@ impl<'a> Runner<'a> {
         Ok(run.filter(|run| self.matches_sites_setting(sweep_cell, run)))
     }
 
-    /// Whether a cached run has per-agency results exactly if the sweep asks for them. `sites` is usually not part of
-    /// the cache key, because adding it would invalidate the results that earlier releases cached.
+    /// Returns whether the presence of per-agency results in a cached run agrees with the sweep's `sites` setting.
+    /// `sites` is usually not part of the cache key, because adding it would invalidate the results that earlier
+    /// releases cached.
     fn matches_sites_setting(&self, sweep_cell: &SweepCell, run: &Run) -> bool {
         let expects_sites =
             self.sweep.experiment.sites && !sweep_cell.cell.job.data.has_numeric_predictions();
@@ -182,7 +184,7 @@ impl<'a> Runner<'a> {
                 (self.trainer, self.sweep.experiment.comparisons),
             ),
         };
-        // The first evaluation is on the common test table, and the rest are on each agency's own.
+        // The first evaluation is on the common test table, and the rest are on the agencies' own test tables.
         let evaluation = match cell.method {
             TrainingMethod::Federated => self.train_federated(
                 (cell, &sweep_cell.conditions),
@@ -366,7 +368,7 @@ pub fn write_jobs(written: &WrittenFiles, cells: &[SweepCell]) -> Result<(), Sim
 
 /// Returns the metric that a learning curve shows.
 fn curve_metric(job: &JobSpec, evaluation: &Evaluation) -> Result<f64, SimulationError> {
-    // For numeric targets, `log_loss` is the mean squared error.
+    // If the model predicts its own input features, `log_loss` holds the mean squared error.
     let error = evaluation.log_loss.filter(|_| job.data.targets_are_features());
     let explained = evaluation.errors.and_then(|errors| errors.explained);
     require_defined(
@@ -387,7 +389,7 @@ fn bits_per_token(job: &JobSpec, evaluation: &Evaluation) -> Option<f64> {
 /// Returns a metric's value, or an error if it is missing or not finite.
 fn require_defined(quality: Option<f64>) -> Result<f64, SimulationError> {
     quality.filter(|value| value.is_finite()).ok_or_else(|| {
-        let problem = "the quality on the held-out records is not defined: the model has diverged, or \
+        let problem = "a metric on the held-out records is undefined: the model has diverged, or \
                        there are no records";
         SimulationError::Data(problem.into())
     })

@@ -1,5 +1,6 @@
 //! Provides the data tables for a sweep's cells (combinations of settings), from an existing folder or from a scenario
-//! that partitions, generates or poisons tables. Derived tables are built once and shared by all cells and tasks.
+//! that partitions, generates or poisons tables. Derived tables are built once and shared by all cells, even if the
+//! cells run in separate processes on a cluster.
 //!
 //! This module does not depend on the `Cell` type. It only needs to know which scenario sections cannot affect tables.
 
@@ -169,8 +170,8 @@ impl Source {
             return Ok(DataDir::new(destination));
         }
         let lock = File::create(&path).map_err(SimulationError::io(&path))?;
-        // The operating system releases the lock however its holder ends. Without file locks, several processes build
-        // the same tables, which only wastes time.
+        // The operating system releases the lock even if its holder crashes. If the file system does not support locks,
+        // several processes may build the same tables, which only wastes time.
         let _ = lock.lock();
         if destination.is_dir() {
             drop(fs::remove_file(&path));

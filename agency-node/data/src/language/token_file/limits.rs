@@ -10,8 +10,8 @@ const MAX_GROWTH: f64 = 16.0;
 /// Validates the content of a tokenizer file.
 ///
 /// # Errors
-/// If the file is invalid, uses BPE dropout, or can lengthen a text by a factor above `MAX_GROWTH`. No public tokenizer
-/// needs dropout or such lengthening.
+/// If the file is invalid, uses BPE dropout, or can lengthen a text by a factor above `MAX_GROWTH`. The tokenizers of
+/// published models need neither dropout nor such lengthening.
 pub(super) fn check(file: &[u8]) -> Result<(), String> {
     let file: Value =
         serde_json::from_slice(file).map_err(|error| format!("is not a tokenizer: {error}"))?;
@@ -22,6 +22,13 @@ pub(super) fn check(file: &[u8]) -> Result<(), String> {
         );
     }
     let parts = ["normalizer", "pre_tokenizer"].iter().filter_map(|part| file.get(part));
+    // Allow only one SentencePiece table. `growth` ignores a factor of up to `MAX_UNICODE_REPLACEMENT_BYTES` per table,
+    // and with chained tables these factors would multiply.
+    if parts.clone().map(count_precompiled_tables).sum::<usize>() > 1 {
+        return Err(
+            "has more than one normalisation table (Precompiled); the limit is one".to_owned()
+        );
+    }
     match parts.map(growth).product::<f64>() {
         growth if growth <= MAX_GROWTH => Ok(()),
         growth => Err(format!(
@@ -34,7 +41,8 @@ pub(super) fn check(file: &[u8]) -> Result<(), String> {
 const MAX_UNICODE_REPLACEMENT_BYTES: f64 = 33.0;
 
 /// Returns the maximum factor by which a tokenizer component, including nested ones, can lengthen a text. For a
-/// SentencePiece table (`Precompiled`), the factor is relative to the longest expansion under Unicode normalisation.
+/// SentencePiece table (`Precompiled`), the factor is not a true maximum: it counts only growth beyond that of Unicode
+/// normalisation, as the length of the table's longest replacement divided by `MAX_UNICODE_REPLACEMENT_BYTES`.
 fn growth(part: &Value) -> f64 {
     let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or_default().to_owned();
     let component_growth = match part.get("type").and_then(Value::as_str) {
@@ -50,11 +58,22 @@ fn growth(part: &Value) -> f64 {
             longest_replacement(&text(part.get("precompiled_charsmap"))) as f64
                 / MAX_UNICODE_REPLACEMENT_BYTES
         }
+        // Each byte outside printable ASCII becomes a two-byte character, so repeated steps grow exponentially.
+        Some("ByteLevel") => 2.0,
         _ => 1.0,
     };
-    let inner =
-        ["normalizers", "pretokenizers"].iter().filter_map(|list| part.get(list)?.as_array());
-    component_growth.max(1.0) * inner.flatten().map(growth).product::<f64>()
+    component_growth.max(1.0) * children(part).map(growth).product::<f64>()
+}
+
+/// Counts the SentencePiece tables in a tokenizer component, including nested ones.
+fn count_precompiled_tables(part: &Value) -> usize {
+    let is_table = part.get("type").and_then(Value::as_str) == Some("Precompiled");
+    usize::from(is_table) + children(part).map(count_precompiled_tables).sum::<usize>()
+}
+
+/// Returns the steps of a `Sequence` component.
+fn children(part: &Value) -> impl Iterator<Item = &Value> {
+    ["normalizers", "pretokenizers"].iter().filter_map(|list| part.get(list)?.as_array()).flatten()
 }
 
 /// Returns the length in bytes of the longest replacement in SentencePiece's normalisation table, which consists of the
@@ -103,6 +122,12 @@ mod tests {
             json!({ "type": "Precompiled", "precompiled_charsmap": BASE64_STANDARD.encode(table) })
         };
         assert_eq!(check_file(vec![table(33)], Value::Null), Ok(()));
+        assert!(check_file(vec![table(33); 2], Value::Null).unwrap_err().contains("more than one"));
+        let byte_level_steps = |count| vec![json!({ "type": "ByteLevel" }); count];
+        assert_eq!(check_file(byte_level_steps(1), Value::Null), Ok(()));
+        assert!(
+            check_file(byte_level_steps(5), Value::Null).unwrap_err().contains("32 times longer")
+        );
         assert!(check_file(vec![table(1000)], Value::Null).unwrap_err().contains("times longer"));
     }
 }

@@ -1,6 +1,6 @@
 //! A wrapper for Hugging Face's `tokenizer.json` that encodes text and resolves special tokens.
 //!
-//! Its behaviour depends only on the file and the specification.
+//! The wrapper's behaviour depends only on that file and the job's settings.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,7 +22,7 @@ const MASK_TOKEN_NAMES: [&str; 3] = ["[MASK]", "<mask>", "<|mask|>"];
 /// Conventional names of the end-of-text token.
 const END_TOKEN_NAMES: [&str; 5] = ["[SEP]", "</s>", "<|endoftext|>", "<|end_of_text|>", "<eos>"];
 
-/// The way in which texts become rows.
+/// How texts are arranged into rows of tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TextLayout {
     /// A labelled text is one row, truncated to the context length and enclosed in the special tokens.
@@ -62,7 +62,8 @@ impl Vocabulary {
         self.0.token_to_id(name)
     }
 
-    /// The token that ends texts in a job without `data.text.end`, if the file has one of the usual names.
+    /// The token that ends texts in a job without `data.text.end`, if the vocabulary has a token named in
+    /// `END_TOKEN_NAMES`.
     pub fn default_end(&self) -> Option<u32> {
         END_TOKEN_NAMES.iter().find_map(|name| self.id(name))
     }
@@ -72,7 +73,7 @@ impl Vocabulary {
 #[derive(Debug)]
 pub(crate) struct TokenizerFile {
     tokenizer: tokenizers::Tokenizer,
-    /// For conversations, a copy that recognises special tokens in its input.
+    /// For conversations, a copy of the tokenizer that recognises special tokens in its input.
     special_token_aware: Option<tokenizers::Tokenizer>,
     layout: TextLayout,
     separator: u32,
@@ -163,8 +164,8 @@ impl TokenizerFile {
         self.mask
     }
 
-    /// Returns the special tokens that the tokenizer adds before and after a text. They are loaded only for jobs with
-    /// masking, answers or conversations, and are otherwise empty.
+    /// Returns the special tokens that the tokenizer adds before and after a text. They are loaded only for jobs that
+    /// use masked language modelling, prompts with answers, or conversations, and are otherwise empty.
     pub(crate) fn frame_tokens(&self) -> [&[u32]; 2] {
         let [before, after] = &self.frame;
         [before, after]

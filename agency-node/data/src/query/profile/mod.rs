@@ -92,13 +92,13 @@ pub struct Profile {
     has_blanks: bool,
     /// The distinct texts of each merged table, or `None` if there are too many or one is too long.
     texts: Option<Vec<HashSet<Box<[u8]>>>>,
-    /// The conventional missing-value markers seen. They are kept because in a column of codes `NA` may be Namibia.
+    /// The conventional missing-value markers seen. They are kept because in a column of countries `NA` may be Namibia.
     missing_markers: HashSet<Box<[u8]>>,
 }
 
 /// Per-table context for profiling cells.
 pub(super) struct ProfileContext {
-    /// Whether the file format explicitly types its cells as text.
+    /// Whether the file format distinguishes text cells from numeric cells.
     is_typed: bool,
     zone: Zone,
     scratch: Vec<u8>,
@@ -214,8 +214,8 @@ impl Profile {
         self.has_date_only_table || (self.days.count > 0 && self.days.count == self.cells)
     }
 
-    /// Returns the first conventional missing-value marker, such as `NA`, if the column treats such markers as ordinary
-    /// values and also has empty cells.
+    /// Returns the column's lexicographically first missing-value marker, such as `NA`. Returns `None` unless the
+    /// column treats such markers as ordinary values and also has empty cells.
     pub fn missing_markers(&self) -> Option<&[u8]> {
         let is_value =
             matches!(self.kind(), Kind::Texts { values: Some(_), numbers: None, days: None });
@@ -270,7 +270,8 @@ impl Profile {
                 Kind::Boolean
             }
             values => {
-                // `NA` is missing among numbers and dates, but a value among codes.
+                // `NA` means a missing value in a column of numbers or dates, but is an ordinary value in a column of
+                // categories (texts or numeric codes).
                 let are_codes = (range.is_none() || self.has_numeric_codes) && days.is_none();
                 let markers = self.missing_markers.iter().filter(|_| are_codes);
                 let markers: Vec<String> =

@@ -21,7 +21,7 @@ pub(super) struct Measures {
     factors: BTreeMap<(usize, u8), (Factor, ByCode<f64>)>,
     /// Number of stochastic roundings per row.
     roundings: usize,
-    /// Four random bytes per row and rounding, in row-major order.
+    /// Four random bytes for each stochastic rounding of each row, in row-major order.
     random: Vec<u8>,
     /// Number of roundings per row that have been done for the current batch.
     used: usize,
@@ -66,9 +66,9 @@ impl Measures {
         }
     }
 
-    /// Writes each row's [`Term::value`] times `weight` into `steps`, or 0 for a row whose flag in `holds` is false.
-    /// For each batch, this must be called once per measure, in the query's order, because each product uses the next
-    /// of a row's random numbers.
+    /// Writes each row's [`Term::value`] times `weight` into `steps`, or 0 if `holds` shows that the row does not meet
+    /// the condition. For each batch, this must be called once per measure, in the query's order, because each product
+    /// uses the next of a row's random numbers.
     #[inline(never)]
     pub(super) fn compute_steps(
         &mut self,

@@ -183,7 +183,8 @@ impl Records {
             let all: Vec<&str> = columns.iter().chain(tied).map(String::as_str).collect();
             missing_settings.add_file_key(
                 format!(
-                    "only half of the rows are in files that have the columns {}",
+                    "only half of the rows are in files that have the columns {}, so a single row could decide \
+                     whether the table has these columns",
                     tied.join(", ")
                 ),
                 format!("columns = {}", serde_json::Value::from(all)),
@@ -247,8 +248,8 @@ fn resolve_columns(
     let is_inferred =
         |name: &String| mapping.infers_formats() && !declared.contains_key(&column_key(name));
     let Findings { column_formats, types, typed, optional, ambiguous, outliers, .. } = findings;
-    // A format in `optional` is dropped if the column has a stored type, which suffices to read the cells. Otherwise it
-    // is kept.
+    // `optional` lists the columns whose format was inferred from only a few cells. Drop such a format if the column
+    // has a stored type, which suffices to read the cells.
     let has_type =
         |name: &String| !mapping.has_column_types() || mapping.column_type(name).is_some();
     column_formats
@@ -261,7 +262,7 @@ fn resolve_columns(
     });
     let typed: BTreeSet<String> = typed.iter().map(|name| column_key(name)).collect();
     for (key, (name, format)) in declared {
-        // Neither the type nor the format of a column whose format the mapping declares may depend on its cells.
+        // If the mapping declares a column's format, the stored type and format must not depend on the column's cells.
         let is_digits = |pattern: &String| pattern.bytes().all(|byte| b"YMDhms".contains(&byte));
         let has_numbers = format.decimal.is_some() || format.date.as_ref().is_some_and(is_digits);
         if has_numbers && !typed.contains(&key) {

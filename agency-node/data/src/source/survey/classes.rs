@@ -11,23 +11,24 @@ use crate::source::restored::{date_in_both_orders, parse_integer_with_zero_fract
 /// The class of a cell that is not missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Class {
-    /// A number by the file format's own type, as in Parquet.
+    /// A cell that the file stores with a numeric type, as Parquet can, rather than as text.
     Typed,
     /// One to three digits.
     ShortInteger,
     /// Any other number without a decimal mark.
     NoDecimalMark,
-    /// A number that needs a decimal point: `12.5`, `1,234.5`, `0.912`.
+    /// A number that is valid only if the decimal mark is a point: `12.5`, `1,234.5`, `0.912`.
     Point,
     /// A number with a decimal point whose decimals are all zero: `50.0`.
     PointZero,
-    /// A number that needs a decimal comma: `12,5`, `1.234,5`.
+    /// A number that is valid only if the decimal mark is a comma: `12,5`, `1.234,5`.
     Comma,
     /// A number with a decimal comma whose decimals are all zero: `50,0`.
     CommaZero,
-    /// `1.234`, which is 1.234 by default and 1234 if the decimal mark is a comma.
+    /// `1.234`, which is 1.234 if no decimal mark is specified, and 1234 if the decimal mark is a comma.
     AmbiguousPoint,
-    /// `1,234`, which is invalid by default, 1234 if the decimal mark is a point, and 1.234 if it is a comma.
+    /// `1,234`, which is invalid if no decimal mark is specified, 1234 if the decimal mark is a point, and 1.234 if it
+    /// is a comma.
     AmbiguousComma,
     /// A date that can be read without specifying a date format: `2024-01-31`.
     StandardDate,
@@ -246,8 +247,8 @@ impl IndexMut<Class> for Counts {
     }
 }
 
-/// Whether a text is a code such as `V17` or `AB-1234`, which no format affects: it starts with a letter, and has neither a
-/// decimal mark nor the blank that follows the name of a month.
+/// Whether a text is a code such as `V17` or `AB-1234`, which no format affects: it starts with a letter, and has no
+/// point, comma or space. A text with a space could be a date that starts with a month name.
 fn is_code(text: &[u8]) -> bool {
     let is_plain = |byte: &u8| byte.is_ascii() && !matches!(byte, b'.' | b',' | b' ');
     text.first().is_some_and(u8::is_ascii_alphabetic) && text.iter().all(is_plain)

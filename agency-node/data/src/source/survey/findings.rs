@@ -1,5 +1,6 @@
 //! The result of a survey (a scan that infers a table's formats): the formats that it proposes, and the settings that
-//! it leaves to the operator.
+//! it leaves to the operator. Both are stored in the dataset's *mapping*, the TOML file that says how to read the
+//! table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +24,7 @@ pub struct Findings {
     pub optional: BTreeSet<String>,
     /// Columns that need a setting.
     pub ambiguous: Vec<Ambiguity>,
-    /// Further columns that need a setting if the unit of privacy is a person.
+    /// Columns, in addition to those in `ambiguous`, whose format must be declared if the privacy unit is a person.
     pub ambiguous_for_persons: Vec<Ambiguity>,
     /// Columns in which a few cells do not follow the format of the others, each with a description.
     pub outliers: Vec<(String, String)>,
@@ -35,13 +36,13 @@ pub struct Findings {
     pub dialect: Option<CsvDialect>,
     /// Other detected properties of the file's structure.
     pub structure: Structure,
-    /// The types of the columns, such as those of numbers or dates, whose cells would be read differently if the file's
-    /// notation (for example the decimal mark) changed.
+    /// The type, such as numbers or dates, of each column whose values depend on the file's notation (for example its
+    /// decimal mark).
     pub types: BTreeMap<String, ColumnType>,
     /// Columns whose entry in `types` comes from the file's schema.
     pub typed: BTreeSet<String>,
-    /// Whether rows have more keys than a survey tracks, and an untracked key has a cell whose value depends on the
-    /// column format.
+    /// Whether the table has more columns (such as keys of JSON objects) than a survey tracks, and an untracked column
+    /// has a cell whose value depends on the column format.
     pub has_untracked_columns: bool,
     /// Columns of integers too large for floating point to represent exactly.
     pub long_numbers: Vec<String>,

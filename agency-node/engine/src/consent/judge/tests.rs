@@ -221,7 +221,7 @@ fn approval_expires_and_its_duration_is_limited() {
         "{}",
         fixture.pending_reason()
     );
-    // Without a clock, the node accepts no approval that can expire.
+    // If the current time is unknown, the node accepts no approval that can expire.
     fixture.now = None;
     assert!(
         fixture.pending_reason().contains("the current time is unavailable"),
@@ -516,7 +516,9 @@ fn model_card_that_names_agencies_is_never_auto_approved() {
     // A job that adds free text to the model card is not approved automatically either.
     fixture.spec.card = Some(CardSpec { limits: Some("none known".into()), ..CardSpec::default() });
     assert!(
-        fixture.pending_reason().contains("unreviewed text that speaks for this agency"),
+        fixture
+            .pending_reason()
+            .contains("unreviewed text that makes claims on this agency's behalf"),
         "{}",
         fixture.pending_reason()
     );
@@ -543,7 +545,7 @@ fn describe_basis(fixture: &ApprovalFixture) -> String {
 }
 
 #[test]
-fn approval_stays_valid_when_another_stewards_lapses() {
+fn approval_stays_valid_when_a_second_approval_lapses() {
     let lapses: [fn(&mut ApprovalFixture); 4] = [
         |fixture| {
             fixture.consent.stewards.remove("joe");
@@ -593,7 +595,7 @@ fn two_person_rule_needs_two_distinct_valid_approvals() {
         Approval { steward: "joe".into(), ..approval() }.sign(&single_approver.jane).unwrap();
     single_approver.approve(signed);
     assert!(
-        single_approver.pending_reason().contains("the policy requires 2 people"),
+        single_approver.pending_reason().contains("the policy requires 2 approvers"),
         "{}",
         single_approver.pending_reason()
     );
@@ -647,7 +649,8 @@ fn a_passkey_approves_under_the_same_rules_as_a_key_file() {
         fixture.pending_reason()
     );
 
-    // Two names for one passkey are one person, and so are one person's key file and passkey.
+    // Two steward names that share a passkey count as one person. A steward who approves with both a key file and a
+    // passkey also counts once.
     (fixture.version, fixture.rules.people) = (Ok("v1".into()), 2);
     fixture.consent.stewards.insert(JANE.into(), key_file);
     fixture.approve(approval().sign(&fixture.jane).unwrap());
@@ -655,7 +658,7 @@ fn a_passkey_approves_under_the_same_rules_as_a_key_file() {
     let by_joe = Approval { steward: "joe".into(), ..approval() };
     fixture.consent.passkeys.insert("joe".into(), jane.passkey.clone());
     fixture.approve(jane.approve(&by_joe));
-    assert!(fixture.pending_reason().contains("requires 2 people"));
+    assert!(fixture.pending_reason().contains("requires 2 approvers"));
     let joe = Authenticator::new(ORIGIN);
     fixture.consent.passkeys.insert("joe".into(), joe.passkey.clone());
     fixture.approve(joe.approve(&by_joe));

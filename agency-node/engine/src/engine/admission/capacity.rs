@@ -31,8 +31,8 @@ impl Engine {
         Err(self.busy_refusal())
     }
 
-    /// Refuses a training job if slots, memory or disk are insufficient. Each job counts with its peak needs, because
-    /// attempts may overlap.
+    /// Refuses a training job if slots, memory or disk are insufficient. The peak requirements of all jobs are added
+    /// up, because their attempts may run at the same time.
     pub(crate) fn check_capacity(&self, job: &Job) -> Result<(), Refusal> {
         self.check_slots(job)?;
         if job.spec().is_query() {
@@ -63,6 +63,8 @@ impl Engine {
 
     /// Replaces a refusal by `Busy` if the cause may be that another training job has reserved part of the privacy
     /// budget of the dataset, study or project. The unused part of that reservation is freed when the other job ends.
+    /// The codes `UnknownStudy` and `OutsideProject` also cover a job that exceeds the epsilon limit of its study or
+    /// project.
     ///
     /// The decision depends only on the refusal code and the manifests, so it reveals neither which datasets share a
     /// privacy budget nor the cause behind the code.

@@ -41,8 +41,8 @@ pub(crate) struct PendingOffer {
     /// The job's planned epsilon. It is cached, like `cost`, for rechecking the approval.
     epsilon: Option<f64>,
     cost: Option<JobCost>,
-    /// The deferral (the reason why the offer waits) that was sent to the aggregator. `None` if only the trainer is
-    /// missing.
+    /// The deferral (the reason why the offer waits) that was sent to the aggregator. `None` if the offer waits only
+    /// for its trainer to be ready.
     deferral: Option<Deferral>,
     /// The retry schedule, if the dataset could not be read.
     retry: Option<ReadRetry>,
@@ -140,7 +140,7 @@ impl Engine {
             self.consider_offer(now, offered, None, out);
             return self.refuse_surplus(now, out);
         } else if slot == Slot::Training {
-            // Keep the newest offers, up to the number of slots.
+            // Keep the newest offers, at most one for each slot.
             let training_offers = self.waiting.len() - pending_queries;
             let mut surplus =
                 (training_offers + 1).saturating_sub(self.max_training_jobs() as usize);
@@ -157,7 +157,7 @@ impl Engine {
         self.consider_offer(now, offered, None, out);
     }
 
-    /// Keeps the oldest pending training offers, up to the number of slots, and refuses the rest as `Busy` so that they
+    /// Keeps the oldest pending training offers, at most one for each slot, and refuses the rest as `Busy` so that they
     /// are offered again later.
     ///
     /// One further offer stays if it waits only for its trainer. If that offer were refused, the node would start
@@ -368,8 +368,8 @@ impl Engine {
             return Err(Refusal::new(RefusalCode::UnknownDataset, text).into());
         }
         if let Some(origin) = origin {
-            // The final state of the job to continue from is transferred too, including the sums of all its
-            // evaluations, so its size is checked.
+            // The earlier job's final state is transferred too, including the sums of all its evaluations, so its size
+            // is checked.
             let checked = self.setup.policy.check_size(origin.job());
             checked.map_err(|Refusal { code, text, .. }| {
                 Refusal::new(code, format!("the job to continue from: {text}"))
@@ -405,8 +405,7 @@ impl Engine {
         match yearly.filter(|yearly| cost.is_some() && yearly.committed_with_job > yearly_limit) {
             Some(yearly) if yearly.min_epsilon >= yearly_limit => Err(budget_spent(format!(
                 "dataset {dataset}: the policy allows epsilon {yearly_limit} a year, and in this budget's accounting \
-                 even the smallest release counts as {:.3}: raise max_epsilon_per_year above that value, or lower the \
-                 budget's limit (`agency-node budget tighten`)",
+                 even the smallest release counts as {:.3}: raise max_epsilon_per_year above that value",
                 yearly.min_epsilon
             ))),
             Some(yearly) => Err(budget_spent(format!(
@@ -617,7 +616,8 @@ impl Engine {
 fn budget_refusal(error: BudgetError) -> Deferral {
     let local = error.to_string();
     match error {
-        // The privacy units do not depend on past spending, so they may be sent.
+        // The kinds of privacy unit of the job and the account (such as record or person) do not depend on past
+        // spending, so the refusal may name them.
         BudgetError::UnitMismatch { registered, job, .. } => {
             let text = format!(
                 "the job's privacy unit is the {job}, but the dataset's is the {registered}"

@@ -60,7 +60,8 @@ pub struct ActiveJob {
     pub(super) epsilon: Option<f64>,
     pub(super) checkpoints: CheckpointHistory,
     pub(super) obstacles: BlockingConditions,
-    /// The job's rank in the order in which nodes reserve privacy budget, from its latest offer.
+    /// The job's rank in the order in which nodes reserve privacy budget, from its latest offer. A lower rank goes
+    /// first.
     pub(super) rank: Option<u64>,
 }
 
@@ -222,7 +223,7 @@ impl ActiveJob {
     }
 
     /// Returns the running attempt's context hash if its vector is masked and no later phase has begun. The upload can
-    /// then resume from the last byte that the aggregator received.
+    /// then resume from the first chunk that the aggregator lacks.
     pub(super) fn resumable_upload(&self) -> Option<[u8; 32]> {
         self.running.as_ref().and_then(RunningAttempt::resumable_upload)
     }
@@ -343,7 +344,7 @@ pub(super) fn samplers(plan: &Plan) -> Result<Vec<DiscreteGaussian>, Refusal> {
     releases.flat_map(sampler_pair).collect::<Result<_, DpError>>().map_err(unsupported)
 }
 
-/// Builds the refusal for a plan whose public numbers the accountant or sampler does not support.
+/// Builds the refusal for a plan whose parameters the privacy accountant or noise sampler does not support.
 fn unsupported(error: DpError) -> Refusal {
     Refusal::new(RefusalCode::Unsupported, error.to_string())
 }

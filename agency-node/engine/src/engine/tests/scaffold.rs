@@ -116,7 +116,7 @@ fn a_node_that_died_before_its_certificate_catches_up_with_the_others() {
     assert!(is_zero(&client_state(&federation, 2)));
     send_certified_state(&mut federation, 2, &attempt.next, &result_certificate);
     assert_variates_consistent(&federation, &attempt.next);
-    // The same state again changes nothing, before and after another restart.
+    // Receiving the same state again changes nothing, either before or after another restart.
     let after = client_state(&federation, 2);
     send_certified_state(&mut federation, 2, &attempt.next, &result_certificate);
     federation.restart(2);
@@ -163,8 +163,8 @@ pub(super) fn quorum_certificate(federation: &Federation, state: &ModelState) ->
     }
 }
 
-/// The job continued for two rounds after the node's upload, so the latest certificate does not show whether the vector
-/// was in its round's sum.
+/// The node uploads a vector in round 0, but receives only the certificate of round 1, which does not show whether that
+/// vector was summed.
 #[test]
 fn node_stops_participating_if_it_cannot_tell_whether_its_vector_was_summed() {
     let (mut federation, epoch_facts) = federation();

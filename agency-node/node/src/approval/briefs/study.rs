@@ -26,8 +26,9 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
             approvals,
         ];
     }
-    let approval_exceptions = "A job still needs your approval if its model's provenance documents name this agency, if its feature bounds \
-     were read from a table, or if it uses a custom network and you approved the study without `--own-networks`.";
+    let approval_exceptions = "Some jobs still need your approval: for example, if a job trains without noise, if its \
+        model's provenance documents name this agency, if its feature bounds were derived from records without noise, \
+        or if it uses a custom network and you approved the study without `--own-networks`.";
     vec![
         requester_section(brief),
         Section::new("Purpose").facts([
@@ -55,7 +56,7 @@ fn requester_section(brief: &StudyBrief) -> Section {
     let facts = [
         ("person", &study.asked.by),
         ("requested on", &study.asked.on),
-        ("reported by aggregator", address),
+        ("aggregator", address),
         ("pinned aggregator key", key),
         (brief.kind, &brief.study),
     ];
@@ -167,7 +168,7 @@ fn describe_operation(kind: Operation) -> String {
     } else if kind.is_evaluation() {
         "counts and losses that evaluate a model"
     } else {
-        "sums that a job needs before it trains"
+        "statistics that a job computes before training"
     };
     format!("{}: {description}", kind.name())
 }

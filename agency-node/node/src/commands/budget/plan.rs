@@ -32,7 +32,7 @@ Examples:
 pub struct PlanArgs {
     #[command(flatten)]
     dir: DataDirArg,
-    /// Only this dataset [default: every one].
+    /// Forecast only for this dataset [default: all datasets].
     #[arg(long, value_name = "NAME")]
     dataset: Option<String>,
     /// The job that would run.
@@ -40,7 +40,8 @@ pub struct PlanArgs {
         "noise_multiplier", "sampling_rate", "rounds",
     ])]
     job: Option<PathBuf>,
-    /// Noise multiplier: standard deviation of the honest noise over the sensitivity.
+    /// Noise multiplier: the standard deviation of the total noise that the non-colluding agencies add, divided by the
+    /// sensitivity.
     #[arg(long, value_name = "Z", required_unless_present = "job")]
     noise_multiplier: Option<f64>,
     /// Poisson sampling rate.
@@ -96,7 +97,9 @@ impl PlanArgs {
         let request = self.request()?;
         let storage = self.dir.open()?.storage().await?;
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-        let is_selected = |name: &String| self.dataset.as_ref().is_none_or(|only| only == name);
+        let is_selected = |name: &String| {
+            self.dataset.as_ref().is_none_or(|dataset| ledger.account_name(dataset) == Some(name))
+        };
         let accounts = ledger.accounts().iter().filter(|(name, _)| is_selected(name));
         let forecasts: Vec<_> =
             accounts.map(|(name, account)| request.forecast(name, account)).collect();
@@ -218,7 +221,7 @@ impl fmt::Display for Forecast {
         writeln!(f, "dataset {}: {verdict}", self.dataset)?;
         writeln!(f, "  epsilon spent or reserved now   {:.3} of {}", self.committed, self.limit)?;
         writeln!(f, "  epsilon with this job           {:.3}", self.would_be)?;
-        writeln!(f, "  share of the whole budget       {:.2} %", self.share * 100.0)?;
+        writeln!(f, "  job's share of the budget       {:.2} %", self.share * 100.0)?;
         writeln!(f, "  maximum rounds that fit         {}", self.largest_rounds)?;
         write!(f, "  runs of this job that fit       {}", self.jobs)?;
         // Mention the reserved delta only if more than a tenth of it is used. Part of each job's delta cost is

@@ -29,10 +29,11 @@ pub enum Job {
         #[command(flatten)]
         dir: DataDirArg,
         /// The job's name or hash prefix, as printed by `job show`. Required if several training jobs are in progress.
+        /// If it is omitted, the command ends the one training job, if any, and all queries in progress.
         job: Option<String>,
     },
     /// Show the aggregator's signed checkpoints that this node has stored, or check a job log against them. A rewritten
-    /// or truncated log contradicts at least one.
+    /// or truncated log contradicts at least one checkpoint.
     Checkpoints {
         #[command(flatten)]
         dir: DataDirArg,

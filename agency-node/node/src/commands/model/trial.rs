@@ -30,7 +30,8 @@ pub struct Options {
     /// Number of synthetic records to time. For a language model, each has the job's full context length.
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=4096))]
     records: u16,
-    /// Skip the comparison with the CPU, which loads the base model a second time in 32-bit floats.
+    /// Do not compare a gradient with the one that the CPU computes. That comparison loads the base model a second time
+    /// in 32-bit floats.
     #[arg(long)]
     no_compare: bool,
 }
@@ -133,7 +134,9 @@ fn compare_with_cpu(
     let difference = sum_of_squares(&mut gradient.iter().zip(&expected).map(|(a, b)| a - b));
     let relative_error = (difference / sum_of_squares(&mut expected.iter().copied())).sqrt();
     println!(
-        "\nA record's gradient differs by {relative_error:.1e} (relative L2 norm) from that of one CPU thread in full precision."
+        "\n\
+         A record's gradient differs by {relative_error:.1e} (relative L2 norm) from the gradient computed on one CPU \
+         thread in full precision."
     );
     let tolerance = match configured.precision {
         Precision::Full => TOLERANCES[0],
@@ -223,8 +226,9 @@ fn time_gradients(
     })
 }
 
-/// Returns a synthetic row that fills the model's input: features in `[0, 1)`, or tokens. The first half of a row with
-/// a prompt, and the second half of a pair of texts, are marked as input-only tokens.
+/// Returns a synthetic row that fills the model's input: features in `[0, 1)`, or tokens. If the job has prompts or
+/// conversations, the row's first half is marked as input-only tokens. If it has pairs of texts, the row's second half
+/// is.
 fn synthetic_row(data: &DataSpec, row: usize) -> Vec<f32> {
     let width = data.input_width();
     let value = |position: usize| {

@@ -19,8 +19,8 @@ use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::state::storage::Change;
 
-/// A roster that has this node's own key and the pinned key of the aggregator. Only such a roster has a fingerprint that may
-/// be shown, because showing it vouches for these two keys to the other agencies.
+/// A roster that has this node's own key and the pinned key of the aggregator. A roster's fingerprint may be shown only
+/// after this check, because showing it vouches for these two keys to the other agencies.
 #[derive(Debug)]
 pub(crate) struct CheckedRoster {
     roster: Roster,
@@ -229,7 +229,7 @@ mod tests {
         let replaced = check(|roster| roster.members.values_mut().for_each(|key| key[0] ^= 1));
         assert!(replaced.unwrap_err().contains("but this node's key is"));
         let missing = check(|roster| roster.members.retain(|name, _| name.as_str() != "a"));
-        assert!(missing.unwrap_err().contains("does not have a"));
+        assert!(missing.unwrap_err().contains("does not list a"));
         let foreign = check(|roster| roster.aggregator_signing_key = [7; 32]);
         assert!(foreign.unwrap_err().contains("another key for the aggregator"));
     }

@@ -33,7 +33,7 @@ pub(super) fn name(
     }
 }
 
-/// Registers the steward's key, if one is given or chosen on the terminal.
+/// Registers the steward's key, if the user supplies one in the options or at the prompt.
 pub(super) async fn register(
     dir: &DataDir,
     name: &str,
@@ -50,7 +50,8 @@ pub(super) async fn register(
                 "{name} can make a key on their own machine with `agency-node steward key {name} --key FILE`. An empty \
                  answer skips this step; you can register a key or a passkey later."
             );
-            let question = "The steward's public key, or a file in which to create a key here";
+            let question =
+                "The steward's public key, or the path of a key file to create on this machine";
             let key =
                 terminal.ask(question, "", |answer| match VerifyingKey::from_hex(answer) {
                     _ if answer.is_empty() => Ok(None),

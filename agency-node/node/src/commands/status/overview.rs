@@ -48,11 +48,11 @@ pub(crate) struct DatasetState {
     pub(crate) row: DatasetRow,
     /// The status of the dataset's privacy budget, if it has one.
     pub(crate) budget: Option<BudgetStatus>,
-    /// Time of retirement, in RFC 3339 format.
+    /// When the dataset was retired (closed to new jobs, which can be undone), in RFC 3339 format.
     pub(crate) retired: Option<String>,
     /// Time of withdrawal, in RFC 3339 format.
     pub(crate) withdrawn: Option<String>,
-    /// Why its file cannot be read, or does not fit its mapping, card or stored format any more.
+    /// Why the dataset's file cannot be read, or no longer matches the dataset's mapping, card or stored format.
     pub(crate) problem: Option<String>,
     /// A warning if the table had more rows than declared when the daemon last answered a query.
     pub(crate) excess_rows: Option<String>,
@@ -119,8 +119,8 @@ impl DatasetState {
         let name = &self.row.name;
         (self.is_offered() && !policy_datasets.contains(name)).then(|| {
             format!(
-                "dataset {name}: researchers see it in the catalogue, and every job on it is refused, because `datasets` in \
-                 the policy does not list it. Add it there, or run `agency-node dataset retire`"
+                "dataset {name}: researchers see it in the catalogue, but every job on it is refused, because \
+                 `datasets` in the policy does not list it. Add it there, or run `agency-node dataset retire`"
             )
         })
     }

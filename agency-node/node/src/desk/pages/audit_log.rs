@@ -50,7 +50,7 @@ fn verdict(verification: anyhow::Result<VerifiedAuditLog>) -> Markup {
         Ok(VerifiedAuditLog { head, gaps }) => html! {
             p {
                 "The audit log is valid: " (head.length) " entries, each with this node's signature, and none is missing at the end. "
-                "Its head is " code.hash { (head.length) ":" (head.hash) } ": keep a note of it off this machine."
+                "Its head is " code.hash { (head.length) ":" (head.hash) } ": record this value somewhere other than on this machine."
             }
             @if gaps > 0 {
                 p.problem { "Number of gaps (runs of lost entries) that the log reports: " (gaps) "." }
@@ -66,7 +66,7 @@ fn row(line: &str) -> [Text; 2] {
     let Ok(entry) = serde_json::from_str::<Entry>(line) else {
         return [Text::default(), Text::strong("an entry that cannot be read")];
     };
-    // Newer software may write kinds that this one does not know.
+    // Newer software may write event kinds that this version does not know.
     let event = Event::from_body(&entry.body);
     let description = event.map_or_else(|_| entry.kind.clone(), |event| event.describe());
     [Text::from(entry.at), Text::from(description)]

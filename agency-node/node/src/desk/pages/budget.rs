@@ -54,7 +54,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
             @for account in &accounts { (account) }
             p.note {
                 "The budget ledger has " (ledger.head().length) " entries. Its head is "
-                code.hash { (ledger.head().length) ":" (ledger.head().hash) } ": keep a note of it off this machine."
+                code.hash { (ledger.head().length) ":" (ledger.head().hash) } ": record this value somewhere other than on this machine."
             }
         };
         Ok(PageContent::new("Budget", main))
@@ -66,8 +66,10 @@ fn budget_summary(status: &BudgetStatus, year: Option<f64>) -> Markup {
     let epsilon = |epsilon: f64| format!("{epsilon:.3}");
     html! {
         p.note {
-            "All figures are epsilon at delta " (format!("{:e}", status.delta)) " for each " (status.unit.to_string())
-            ", over all jobs."
+            "The totals are epsilon at delta " (format!("{:e}", status.delta)) " for each " (status.unit.to_string())
+            ", over all jobs. A job's share of the limit is not its epsilon divided by the limit: " "the jobs' shares \
+                add up to roughly the fraction of the budget that is spent, whereas their combined epsilon is less \
+                than the sum of their epsilons."
         }
         (facts(&[
             ("limit", status.limit.to_string()),
@@ -125,7 +127,8 @@ async fn job_names(
     Ok(names)
 }
 
-/// Renders the table of jobs. `unprotected` lists those that released exact sums, whose cost is unbounded.
+/// Renders the table of jobs. `unprotected` lists the jobs that released sums without noise, whose privacy cost is
+/// unbounded.
 fn jobs_table(
     spendings: &[JobSpending],
     names: &BTreeMap<String, String>,

@@ -21,7 +21,7 @@ const MAX_WAITING: usize = 8;
 pub enum Purpose {
     /// A new passkey.
     Creation,
-    /// Unlocks the checks of jobs and dataset cards against the agency's data, for the rest of the session.
+    /// Lets the steward check jobs and dataset cards against the agency's data for the rest of the session.
     Unlock {
         /// The page to return to.
         next: String,
@@ -30,7 +30,8 @@ pub enum Purpose {
     Approval {
         /// The approval statement to sign.
         statement: Box<Approval>,
-        /// The digest of the request's last refusal when the steward viewed it, used to detect a newer refusal.
+        /// The digest of the latest refusal at the time the steward viewed the request. It is used to detect a newer
+        /// refusal.
         last_refusal: String,
     },
     /// A change of a dataset's card.

@@ -57,7 +57,7 @@ fn challenge_in(page: &str) -> [u8; 32] {
     hex::decode(&rest.unwrap()[..64]).unwrap().try_into().unwrap()
 }
 
-/// Creates a passkey at the desk, which then waits for the operator.
+/// Creates a passkey at the desk. The passkey stays pending until the operator registers it.
 async fn create_passkey(site: &DeskClient) -> Authenticator {
     let (challenge, authenticator) =
         (challenge_in(&site.get("/passkey").await), Authenticator::new(ADDRESS));
@@ -164,7 +164,7 @@ async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusal_or_dataset_change_after_drafting_blocks_the_approval() {
+async fn refusal_or_dataset_change_before_passkey_confirmation_blocks_the_approval() {
     let (root, dir, job) = node_with_pending_job().await;
     let (study, jane) = (offer(&dir, |_| {}).await, signed_in(&dir, "jane").await);
     let janes_authenticator = register_janes_passkey(&dir, &jane).await;
@@ -180,7 +180,7 @@ async fn refusal_or_dataset_change_after_drafting_blocks_the_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passkey_has_unlocked() {
+async fn only_the_datasets_steward_sees_facts_about_its_records_after_a_passkey_unlock() {
     let (_root, dir, job) = node_with_pending_job().await;
     // The largest x in the table is 9.
     let mut cards = crate::fixtures::queries::card("x = { number = { min = 0, max = 9 } }");

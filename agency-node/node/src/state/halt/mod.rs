@@ -1,8 +1,8 @@
-//! Decides whether this node must *halt*, that is, refuse to connect. It halts if another node, running on a copy of
-//! this node's state, has taken over this node's session with the aggregator, or if the aggregator has seen a budget
-//! ledger of this agency that is not a prefix of this node's ledger. Privacy spending may then be missing here, so the
-//! halt lasts until an operator resolves it, even across restarts. One resolution is to *absorb* the other ledger,
-//! which adds its spending to this one.
+//! Decides whether this node must *halt*, that is, refuse to connect. It halts if a copy of this node has taken over
+//! its session with the aggregator. It also halts if the aggregator has seen a budget ledger of this agency that is not
+//! a prefix of this node's ledger. Privacy spending may then be missing here, so the halt lasts until an operator
+//! resolves it, even across restarts. One resolution is to *absorb* the other ledger, which adds its spending to this
+//! one.
 //!
 //! The aggregator stores the ledger's head as a *mark*: its length and a salted hash that only this agency can check.
 //! An aggregator that reports a false mark can stop the node, but can do no other harm with it. This module uses the
@@ -32,7 +32,7 @@ pub struct Halt {
     pub why: Option<String>,
     /// The length of the ledger that the aggregator has seen.
     pub entries: Option<u64>,
-    /// That ledger's mark.
+    /// A salted hash that identifies that ledger's last entry.
     pub mark: Option<[u8; 32]>,
 }
 
@@ -71,8 +71,8 @@ impl Halt {
                         return None;
                     }
                 }
-                // No ledger was reported. Limit the resolution to length 0, so that it covers no ledger besides the
-                // absorbed one.
+                // No ledger was reported. Limit the resolution to length 0, so that it excuses no unknown ledger.
+                // `check` still accepts the absorbed ledger, because that ledger's heads are stored.
                 None => entries = entries.or(Some(0)),
             }
         }
@@ -118,8 +118,8 @@ impl HeadHasher {
 #[derive(Debug, Default)]
 pub struct ReportedHead {
     marks: Option<HeadHasher>,
-    /// Whether the head may be reported. An unchecked report could overwrite the aggregator's record of a longer
-    /// ledger.
+    /// Whether the ledger has been compared with the aggregator's record, so that the head may be reported. Reporting
+    /// it earlier could overwrite the aggregator's record of a longer ledger.
     is_checked: bool,
     last_sent: Option<LedgerMark>,
 }
@@ -141,8 +141,8 @@ impl ReportedHead {
         self.is_checked = true;
     }
 
-    /// Returns the ledger's mark if it has changed. Nothing is reported until the ledger records some privacy spending,
-    /// so that setting up a node again before its first job causes no halt.
+    /// Returns the ledger's mark if it differs from the last one sent. Nothing is reported until the ledger records
+    /// some privacy spending, so that setting up a node again before its first job causes no halt.
     pub fn next_update(&mut self, ledger: &BudgetLedger) -> Option<LedgerMark> {
         let may_report = self.is_checked && ledger.has_released();
         let current_mark = self.marks.as_ref().filter(|_| may_report)?.mark(ledger.head());

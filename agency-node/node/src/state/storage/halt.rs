@@ -12,7 +12,7 @@ use crate::state::halt::Halt;
 use crate::state::ledger_head::head_after;
 
 impl Storage {
-    /// Returns the active or resolved halt. Normally there is none.
+    /// Returns the stored halt, even if an operator has resolved it. Normally there is none.
     ///
     /// # Errors
     /// Fails on database errors.
@@ -80,7 +80,7 @@ impl Storage {
     /// ledger has fewer entries.
     ///
     /// # Errors
-    /// Fails on database errors, or if the line is not an entry.
+    /// Fails on database errors, or if the stored JSON line is not a valid ledger entry.
     pub async fn ledger_head_at(&self, length: u64) -> Result<Option<Head>, StorageError> {
         let Some(sequence) =
             length.checked_sub(1).and_then(|sequence| i64::try_from(sequence).ok())

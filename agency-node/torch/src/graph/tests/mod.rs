@@ -79,7 +79,8 @@ fn regression_targets_come_from_the_row_not_the_label() {
     let mut trainer = GraphTrainer::new(&model, 3, 0, &Assets::none()).unwrap();
     assert_eq!((trainer.outputs(), trainer.window_tokens()), (0, 1));
     // The prediction is 0 and the target (the third value) is 3. The gradient is twice the error times each input,
-    // regardless of the label.
+    // regardless of the label. For such a model, a loss's `nats` holds the squared error, and `tokens` the number of
+    // predicted values.
     let (parameters, row) = ([0.5, -1.0], [2.0, 1.0, 3.0]);
     let expected = vec![-12.0, -6.0];
     for label in [0.0, 1.0] {
@@ -106,7 +107,8 @@ fn invalid_embedding_index_contributes_exact_zeros() {
         { "op": "reduce", "x": 1, "f": "mean", "dims": [1] },
         { "op": "reshape", "x": 2, "to": [1, 2] },
     ]);
-    // Each case has an input declaration, one valid row, and values that are each invalid.
+    // Each case has an input declaration, one valid row, and values that are each invalid. An `index` input is scaled
+    // to `[0, 1]`, so with a count of 5 its valid values are multiples of 0.25.
     for (input, good, bad) in [
         (json!({ "shape": [1, 3], "kind": "token" }), [0.0, 4.0, -1.0], [5.0, 0.5, -2.0, f32::NAN]),
         (

@@ -32,11 +32,12 @@ pub struct RemoteAnalysis<R: Args> {
     /// dataset, that project is the default.
     #[arg(long)]
     project: Option<String>,
-    /// Run an analysis again, at the full privacy cost. Without this option a repeated analysis gets the stored sums,
-    /// at no cost.
+    /// Run an analysis again, at the full privacy cost. Without this option a repeated analysis reuses the stored sums
+    /// of the earlier run, at no privacy cost.
     #[arg(long)]
     again: bool,
-    /// Show the result of an earlier analysis, or wait for it. JOB is the identifier that was printed for it.
+    /// Show the result of an earlier analysis, or wait for it. JOB is the identifier that was printed when the analysis
+    /// was submitted.
     #[arg(long, value_name = "JOB", conflicts_with_all = ["epsilon", "condition", "person", "plan", "study", "project", "again"])]
     job: Option<String>,
 }
@@ -68,7 +69,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
                 schema.agencies.into_iter().map(|(name, _)| name).collect(),
             ));
         }
-        // An analysis without epsilon adds no noise, so `Multiplier(0.0)` is only a placeholder.
+        // With `--epsilon none`, the analysis adds no noise, so `Multiplier(0.0)` is only a placeholder.
         let noise = self.options.epsilon().map_or(Noise::Multiplier(0.0), Noise::Epsilon);
         let (study, project) = (self.study.as_deref(), self.project.as_deref());
         let request = QueryRequest {

@@ -44,7 +44,8 @@ pub(super) async fn with_stored_facts(
     Ok(Fairness { waiver, earlier: earlier_model_count, ..results })
 }
 
-/// Checks that a job's model may be exported. Returns its fairness results, or `None` if it compares no groups.
+/// Checks that a job's model may be exported. Returns its fairness results, or `None` if the job has no fairness
+/// evaluation.
 ///
 /// # Errors
 /// With the failed criteria and the remedy, or from the store.
@@ -184,7 +185,8 @@ fn keeps_gate(earlier_job: &JobSpec, next: &JobSpec) -> bool {
         && earlier_job.data.groups.iter().all(|groups| next.data.groups.contains(groups))
 }
 
-/// Returns the names of a job's submitter. For a locally submitted job, only the audit log has the system user.
+/// Returns the name of a job's submitter and, for a locally submitted job, also the system user, which only the audit
+/// log records.
 async fn submitters(store: &Store, job: &Job) -> Result<Vec<String>, StoreError> {
     let mut names = vec![job.submitter.clone()];
     if job.submitter == LOCAL {

@@ -28,7 +28,7 @@ const INEFFECTIVE_KEEP_RATE: f64 = 0.95;
 /// Returns the repair job's file, given the original job's file and fairness results.
 ///
 /// # Errors
-/// With the reason why omitting records cannot reduce the gap.
+/// Fails if no repair job can be derived, for example because omitting records cannot reduce the gap.
 pub fn write_repair_job(id: &str, file: &str, results: &Fairness) -> anyhow::Result<String> {
     let mut spec = JobSpec::from_toml(file).with_context(|| format!("the file of job {id}"))?;
     let gate_result = results.checked.as_ref();
@@ -121,8 +121,8 @@ fn keep_rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
     })
 }
 
-/// Returns a group's negative and positive counts, clamped because noise can push one above the total. Fails if either
-/// is indistinguishable from noise, since the rates divide by it.
+/// Returns a group's negative and positive counts, clamped because noise can make a count exceed the group's total.
+/// Fails if either is indistinguishable from noise, since the rates divide by it.
 fn counts(group: &GroupFigure) -> anyhow::Result<[f64; 2]> {
     let GroupFigure { name, records, positives, figures } = group;
     let positives = positives.clamp(1.0, records.max(1.0));

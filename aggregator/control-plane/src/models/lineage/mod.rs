@@ -31,7 +31,8 @@ use crate::view::View;
 pub use dataset::{DatasetUse, DatasetUses, find_uses};
 pub use rounds::last_round;
 
-/// Limits concurrent lineage requests. Each may read whole job logs, and must leave processor time for running rounds.
+/// Limits concurrent lineage requests, each of which may read whole job logs, so that rounds in progress get enough
+/// processor time.
 static LINEAGE_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// Maximum report size in bytes, which leaves room for the enclosing message.
@@ -255,7 +256,7 @@ async fn find_by_hash(view: &View, hash: &[u8; 32]) -> Result<StoredJob, Operati
     let has_hash = |job: &StoredJob| job_names::hash_of(job).as_ref() == Some(&hash);
     let unknown = || {
         OperationError::Unknown(format!(
-            "no job with the hash {hash}: it ran at another aggregator"
+            "no job with the hash {hash}: it may have run at another aggregator"
         ))
     };
     view.jobs().await?.into_iter().find(has_hash).ok_or_else(unknown)

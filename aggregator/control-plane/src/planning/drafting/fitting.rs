@@ -1,8 +1,8 @@
 //! Adjusts a draft job's model family, epsilon, delta, rounds and secure aggregation thresholds to the agencies'
 //! published policy limits, the study and the project.
 //!
-//! The result is checked with the same [`forecast`] as a submitted job. Agencies that no setting satisfies are
-//! reported.
+//! The result is checked with the same [`forecast`] as a submitted job. Agencies that would still refuse the adjusted
+//! job are reported.
 
 use std::collections::BTreeMap;
 
@@ -109,7 +109,8 @@ impl<'a> AdjustableSettings<'a> {
         self.request.family.as_deref().unwrap_or(best)
     }
 
-    /// Adjusts the draft until no refusal is foreseen.
+    /// Adjusts the draft until no further adjustment helps, and returns the job or the agencies that would still refuse
+    /// it.
     pub(super) fn fit(mut self, draft: &mut Draft) -> Result<Attempt, String> {
         let mut text = self.render(draft)?;
         if self.limits.is_empty()
@@ -226,7 +227,8 @@ impl<'a> AdjustableSettings<'a> {
         Ok(text)
     }
 
-    /// Whether a learning curve is wanted and allowed. Evaluation rounds cannot measure times to an event.
+    /// Whether a learning curve is wanted and allowed. Evaluation rounds do not support survival (time-to-event)
+    /// models.
     fn draws_learning_curve(&self) -> bool {
         let is_allowed = |kind: Operation| {
             let allows_operation = |limits: &Limits| {
@@ -262,7 +264,8 @@ impl<'a> AdjustableSettings<'a> {
         Ok((spec, plan.map_err(|error| format!("no job fits the agencies' limits: {error}"))?))
     }
 
-    /// Leaves out the features that the study does not name. Returns a warning if the job has to read other columns anyway.
+    /// Leaves out the features that the study does not name. Returns a warning if the job still needs columns that the
+    /// study does not name.
     fn keep_to_study_columns(&self, draft: &mut Draft, text: &str) -> Result<Vec<String>, String> {
         let Some(status) = self.scope.named_study() else { return Ok(Vec::new()) };
         let mut uncovered =
@@ -313,7 +316,8 @@ impl<'a> AdjustableSettings<'a> {
             return Ok(());
         }
         Err(format!(
-            "study {short_hash} does not allow {}, which the job needs: ask for access with these `operations`, too",
+            "study {short_hash} does not allow {}, which the job needs: request a study whose `operations` also \
+             include these",
             missing.join(", ")
         ))
     }
@@ -347,8 +351,8 @@ impl<'a> AdjustableSettings<'a> {
         is_lowered
     }
 
-    /// Lowers the training rounds to the tightest limit that still allows at least one training round. Returns whether
-    /// they changed.
+    /// Lowers the number of training rounds to the tightest limit that still allows at least one training round.
+    /// Returns whether the number changed.
     fn shrink_rounds(&mut self, spec: &JobSpec, plan: &Plan) -> bool {
         let scaled = |limits: &Limits| {
             u64::from(spec.training.rounds) * u64::from(limits.max_rounds) / u64::from(plan.rounds)
@@ -382,7 +386,8 @@ fn allowances(request: &DraftRequest, scope: &Scope<'_>) -> Vec<Allowance> {
     study.into_iter().chain(project).collect()
 }
 
-/// Returns thresholds that satisfy every limit attainable with this many agencies, or `None` if the defaults do.
+/// Returns thresholds that satisfy every limit attainable with this many agencies, or `None` if the default thresholds
+/// already satisfy those limits.
 fn thresholds(limits: &[Limits], agencies: usize) -> Option<SecureAggregationSpec> {
     let (defaults, n) =
         (SecureAggregationSpec::for_agencies(agencies), u16::try_from(agencies).ok()?);

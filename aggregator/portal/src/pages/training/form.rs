@@ -46,8 +46,8 @@ pub async fn page(
     run_throttled(async move { show(&visitor, Choices(fields)).await }).await?
 }
 
-/// Renders the same page for a form with many columns, which is posted. Although it is a POST, the request changes no
-/// stored state.
+/// Renders the same page for a POST request, which the form uses if there are many columns. Although it is a POST, the
+/// request changes no stored state.
 ///
 /// # Errors
 /// Fails if the store cannot be read.
@@ -124,8 +124,9 @@ async fn draft_and_review(
     })
 }
 
-/// Sets the defaults of a new form. It selects the study named in the URL, or else the training study with the most
-/// approvals. It ticks the learning curve and that study's columns, or all columns if no study restricts them.
+/// Sets the defaults of a new form. It selects the study named in the URL, or else the study with the most approvals
+/// among those that allow training. It ticks the checkbox for the learning curve, and the checkboxes of that study's
+/// columns, or of all columns if no study restricts them.
 fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[StudyStatus]) {
     let named = choices.value("study");
     let fits = |status: &&StudyStatus| {
@@ -267,7 +268,7 @@ impl Form<'_> {
             || FURTHER_FIELDS.iter().any(is_used)
             || problem_of(self.field_error, "job").is_some();
         let families = [
-            ("", "Boosted trees, unless policies exclude them"),
+            ("", "Boosted trees, unless another model is more widely allowed"),
             ("mlp", "Neural network"),
             ("cox", "Cox model, for time-to-event data"),
         ];
@@ -281,13 +282,14 @@ impl Form<'_> {
         let positive = "The target's value whose probability is predicted, or that marks the event (--positive, --event).";
         let duration =
             "For a survival model: the column with each record's follow-up time (--duration).";
-        let exposure = "For a count target: the column with the time or amount over which events were counted (--exposure).";
+        let exposure = "For a count target: the column with the time or amount over which events were counted \
+            (--exposure).";
         let person = "Needed where budgets protect persons with several records. Ask the contact on the dataset card for the \
          column's name (--person).";
         html! {
             details open[is_open] {
                 summary { "Further settings" }
-                p.note { "Messages name these settings by their command-line options, which are given in brackets." }
+                p.note { "Errors and notes refer to these settings by their command-line options, shown in parentheses." }
                 (self.field("family", "Model", "The model family (--family).", |field| field.select(&families)))
                 (self.field("kind", "Kind of target", "The type of values in the target column (--kind).", |field| field.select(&kinds)))
                 (self.field("positive", "Positive value", positive, |field| field.text_input()))

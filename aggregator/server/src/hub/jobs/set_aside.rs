@@ -40,8 +40,8 @@ pub(in crate::hub) struct FailedJob {
 }
 
 impl Hub {
-    /// Suspends a job for a later retry, after an error that affects only this job or that its task could not recover
-    /// from by waiting.
+    /// Suspends a job for a later retry, either because an error affects only this job, or because the job's task could
+    /// not wait the error out.
     pub(in crate::hub) fn set_aside(
         &mut self,
         id: &str,
@@ -128,7 +128,7 @@ impl Hub {
                     stored_progress.unwrap_or_default();
                 let progress = Progress {
                     phase: JobPhase::Waiting,
-                    // Older clients recognise a stalled job by this prefix, so its wording is frozen.
+                    // Older clients recognise a stalled job by this prefix, so its wording must not change.
                     step: format!("stands still: {text}"),
                     pause: Some(reason),
                     round,

@@ -124,7 +124,7 @@ async fn study_is_offered_to_its_agencies_once_per_session() {
     let mut resent_titles = titles(&hub, &mut received);
     resent_titles.sort();
     assert_eq!(resent_titles, ["all", "nih"]);
-    // A node that does not support studies would abort the session.
+    // A node that does not support studies is offered none, because an offer would make it abort the session.
     let mut received = open_session(&mut hub, 3, Version::WITH_STUDY.number() - 1).await;
     assert!(titles(&hub, &mut received).is_empty());
 }
@@ -319,7 +319,7 @@ async fn charter_is_offered_to_supporting_nodes_before_project_jobs() {
 }
 
 #[tokio::test]
-async fn an_older_study_is_not_offered_while_a_project_hides_the_dataset_from_its_requester() {
+async fn study_is_not_offered_while_a_project_created_later_hides_the_dataset_from_its_requester() {
     use tributary_wire::control::ProjectChange;
 
     use crate::fixtures::projects::{ADA, EVE, apply_change, project_toml};

@@ -70,7 +70,7 @@ pub(super) fn release_loss(
     let target_spacing =
         (resolution.step * deviation).clamp(width / resolution.points, width / 64.0);
     let step = base_spacing * power_of_two_below(target_spacing / base_spacing);
-    // The excess of the release's hockey-stick curve over that of a zero-loss mechanism, at loss `l`. The formula is
+    // How far the release's hockey-stick curve lies above that of a zero-loss mechanism, at loss `l`. The formula is
     // for the remove direction; the add direction is its mirror image.
     let excess = |l: f64| -> f64 {
         let (removal_loss, factor) = match direction {
@@ -161,7 +161,7 @@ pub(super) fn coarsen(pld: &LossGrid) -> LossGrid {
     LossGrid { step: 2.0 * pld.step, first, mass, infinity: pld.infinity }
 }
 
-/// The loss of two independent releases on one grid.
+/// Returns the distribution of the summed loss of two independent releases, whose grids must have the same spacing.
 pub(super) fn compose_losses(a: &LossGrid, b: &LossGrid) -> LossGrid {
     truncate_tails(LossGrid {
         step: a.step,
@@ -182,8 +182,8 @@ fn convolve(a: &[f64], b: &[f64]) -> Vec<f64> {
     sums
 }
 
-/// Truncates both tails. A small upper-tail mass becomes infinite loss, and a lower-tail mass within the same allowance
-/// moves to the lowest remaining point.
+/// Truncates both tails. Each loses at most [`TRUNCATION_SHARE`] times the mass at infinity. The upper tail's mass
+/// becomes infinite loss, and the lower tail's mass moves to the lowest remaining point.
 fn truncate_tails(mut pld: LossGrid) -> LossGrid {
     let allowance = TRUNCATION_SHARE * pld.infinity;
     let mut upper_tail = 0.0;

@@ -16,7 +16,8 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// The grid's points from `low` (at most 0) to `high` (at least 0), and two more at either end.
+    /// Creates a grid that covers the epsilons from `low` (at most 0) to `high` (at least 0), with two extra points at
+    /// each end.
     pub fn new(step: f64, low: f64, high: f64) -> Self {
         let first = (low / step).floor() as i64 - 2;
         let last = (high / step).ceil() as i64 + 2;
@@ -28,7 +29,7 @@ impl Window {
         (self.first..).take(self.points).map(|index| index as f64 * self.step).map(at).collect()
     }
 
-    /// Returns the window from one point below 0 upwards, and its start index in this window.
+    /// Returns the part of the grid from epsilon `-step` upwards, and the index in `self` at which that part starts.
     pub fn positive_part(self) -> (Self, usize) {
         let start = (-self.first - 1) as usize;
         (Self { first: -1, points: self.points - start, ..self }, start)

@@ -13,7 +13,7 @@ use crate::regression::time_grid::{TimeBin, TimeGrid};
 use crate::regression::triangle::{self, LowerTriangle};
 use crate::{Contribution, RoundProgram, Unit};
 
-/// Efron's sum over more tied events than this is replaced by the midpoint rule.
+/// With more tied events than this, Efron's sum is approximated by the midpoint rule with this many steps.
 const MAX_TIE_STEPS: f64 = 64.0;
 
 /// Returns the number of values per time bin: the summed risk and risk-weighted terms, separately for censored records
@@ -27,7 +27,7 @@ pub(super) fn values_per_bin(size: usize) -> usize {
 pub(super) struct RiskSet {
     event_count: f64,
     event_weight: f64,
-    /// The total risk, and the part of it that belongs to the bin's events.
+    /// The total risk. `event_risk` is the part of it that belongs to the bin's events.
     risk: f64,
     event_risk: f64,
     /// The sums of risk times whitened terms; empty before the first Newton round.
@@ -142,7 +142,7 @@ pub(super) fn evaluate(
     (Evaluation { score, information: information.scaled(events / expected_events), loss }, sets)
 }
 
-/// The cumulative exposure of a record whose follow-up ends in a given bin.
+/// The cumulative baseline hazard to which a record was exposed if its follow-up ends in a given bin.
 #[derive(Debug, Clone)]
 struct Exposure {
     hazard: f64,
@@ -150,7 +150,9 @@ struct Exposure {
     mean_terms: Vec<f64>,
 }
 
-/// A round of Newton's method, or the round that sums the squares of the score residuals (Lin and Wei 1989).
+/// A round of Newton's method, or the round that sums the squares of the score residuals (Lin and Wei 1989). In a
+/// Newton round, a record is left out and reported as an overflow if its risk, or the trace of its contribution to the
+/// information matrix, exceeds `max_trace`.
 pub(super) struct RiskRound {
     design: Design,
     point: Point,

@@ -21,15 +21,15 @@ const ROW_ALIGNMENT: u64 = 16;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoraSpec {
-    /// Rank of A and B.
+    /// Rank of each adapter: the inner dimension of the product of its matrices B and A.
     pub rank: u32,
     /// Scaling numerator: the adapter's output is multiplied by `alpha / rank`.
     pub alpha: f64,
-    /// The linear layers of each block that get an adapter, without duplicates.
+    /// The linear layers of each block that get an adapter. Each may be listed only once.
     pub targets: Vec<LoraTarget>,
     /// Number of final blocks that get adapters; all by default. The output of the earlier blocks never changes, so a
-    /// node caches it and each step computes only the final blocks. With 0, only an encoder's head is trained, which
-    /// tolerates the most noise.
+    /// node caches it and each step computes only the final blocks. With 0, an encoder gets no adapters and only its
+    /// head is trained; this choice tolerates the most noise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layers: Option<u32>,
 }
@@ -172,8 +172,9 @@ pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &Da
     let block = width.saturating_mul(4 * width + 2 * hidden);
     let embeddings = width.saturating_mul(vocabulary + positions);
     let context = data.text.as_ref().map_or(0, |text| text.context);
-    // Each block's weights are stored both plain and transposed, and loading holds two copies of everything. The term
-    // `2 * adapted_weights` is only a safety margin, because no trainer copies the adapted layers.
+    // Every weight is counted twice, because loading holds two copies of the model. That also covers training, which
+    // stores each block's weights both plain and transposed. The term `2 * adapted_weights` is only a safety margin,
+    // because no trainer copies the adapted layers.
     let elements = block.saturating_mul(2 * layers).saturating_add(embeddings);
     let elements = elements.saturating_add(embeddings.max(2 * adapted_weights));
     Memory {

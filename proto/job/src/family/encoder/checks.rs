@@ -15,8 +15,7 @@ impl Encoder {
                 lora.validate(self.layers)?;
             }
             (None, None) if !self.kind.is_bert() || self.origin.is_some() => {
-                let problem =
-                    "is missing: an encoder without a base model must use the BERT architecture";
+                let problem = "is missing: an encoder without a base model must use the BERT architecture and omit model.origin";
                 return Err(SpecError::new("model.base", problem));
             }
             (None, None) => {}
@@ -56,7 +55,7 @@ impl Encoder {
         if self.pairs != text.pair.is_some() {
             return refuse(
                 "model.pairs",
-                "requires data.text.pair, which names the column with the second text of each pair",
+                "must be true if and only if data.text.pair names the column with the second text of each pair",
             );
         }
         match (data.is_language_model(), self.masking) {

@@ -53,8 +53,8 @@ impl Graph {
             ),
             None if !data.has_label() => (
                 "data.label",
-                "is missing: a custom network needs a label; \"decoder\" predicts the next token and \"encoder\" \
-                 masked tokens",
+                "is missing: a custom network needs a label; for texts without a label, use family \"decoder\" or \
+                 \"encoder\"",
             ),
             None if !self.intervals.is_empty() && data.label.duration.is_none() => (
                 "data.label.duration",
@@ -100,8 +100,8 @@ impl Graph {
         Err(SpecError::new("model.inputs", problem))
     }
 
-    /// Checks that each embedding index input reads `block` features with bounds 0 and `count - 1`, so that the scaled
-    /// value 1 selects the last row of the embedding table.
+    /// Checks that each embedding index input reads only features of the kind `block` with bounds 0 and `count - 1`, so
+    /// that the scaled value 1 selects the last row of the embedding table.
     fn check_indices(&self, data: &DataSpec, shapes: &[Vec<u64>]) -> Result<(), SpecError> {
         let mut start = 0u64;
         for ((number, input), shape) in self.inputs.iter().enumerate().zip(shapes) {

@@ -10,7 +10,7 @@ use tributary_ledger::canonical_json;
 
 /// How a step appears in the description.
 enum StepDescription {
-    /// A counted layer, with its singular and plural names.
+    /// A type of layer whose occurrences the description counts. Holds the type's singular and plural names.
     Counted(&'static str, &'static str),
     /// A function without weights, listed once under the name that it has in job files.
     Function(String),
@@ -84,8 +84,9 @@ impl Graph {
             Some(Target::Inputs) => {
                 "; it learns to reconstruct its inputs, and can repeat records that it was trained on"
             }
-            // Warn the data steward here too: a regression network memorises records if its target column identifies
-            // the records, or if an input column contains the same information as the target column.
+            // Warn the data steward that the network can reproduce its training records' target values. A regression
+            // network memorises records if its target column identifies the records, or if an input column contains the
+            // same information as the target column.
             Some(Target::Features) => {
                 "; it learns to predict numbers, and can repeat those of records that it was trained on"
             }

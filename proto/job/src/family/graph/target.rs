@@ -13,7 +13,8 @@ use crate::spec::{DataSpec, FeatureSpec, SpecError};
 pub enum Target {
     /// The network's own inputs: an autoencoder.
     Inputs,
-    /// The features listed after the network's inputs: a regression with one or more outputs.
+    /// The features of `data.features` that follow those which the network's inputs consume: a regression with one or
+    /// more outputs.
     Features,
 }
 
@@ -58,7 +59,7 @@ impl Graph {
         let Some(number) = index_input else { return Ok(()) };
         let problem = format!(
             "input {number} holds embedding indices, which cannot be a regression target: with `target = \"inputs\"` \
-             the input must read a feature of the kind \"category\""
+             use a one-hot numeric input instead, which reads a feature of the kind \"category\""
         );
         Err(SpecError::new("model.inputs", problem))
     }

@@ -191,7 +191,8 @@ fn numeric_targets_replace_the_label_and_are_validated() {
     assert_message(FORECAST, "[data]", label, "data.label: cannot be combined with `model.target`");
     let times = "intervals = [1.0]\ninputs";
     assert_message(FORECAST, "inputs", times, "model.target: cannot be combined with `intervals`");
-    let output_error = "has output shape [1, 3], but the output must have one number per target (4 in total), in any shape";
+    let output_error = "has output shape [1, 3], but the output must have one number per target (4 in total), in any \
+        shape";
     let narrow = FORECAST.replace("shape = [3, 7]", "shape = [3, 6]");
     assert_message(&narrow, "[1, 7]", "[1, 6]", output_error);
     let wide = FORECAST.replace("shape = [3, 7]", "shape = [3, 10]");
@@ -254,7 +255,7 @@ fn target_is_part_of_the_network_hash_and_description() {
 }
 
 #[test]
-fn times_to_an_event_need_their_intervals() {
+fn survival_network_requires_intervals() {
     let with_duration = TABLE.replace("negative = \"0\"", "negative = \"0\", duration = \"weeks\"");
     let error = JobSpec::from_toml(&with_duration).unwrap_err().to_string();
     assert!(error.contains("\"cox\" do, and \"graph\" with `intervals`"), "{error}");

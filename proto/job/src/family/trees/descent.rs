@@ -59,7 +59,7 @@ impl ForestGrower {
     }
 
     /// Adds the gain of each candidate split to the statistics of the split's column. The gain is
-    /// `sum^2 / noise^2 - 1`, averaged over the outputs, where `sum` is the contrast of the split's tree level alone.
+    /// `sum^2 / noise^2 - 1`, averaged over the outputs, where `sum` is the single-level contrast at the split's level.
     pub(super) fn record_gains(&self, parameters: &mut [f32], sums: &[f64], noise: f64) {
         if noise <= 0.0 {
             return;
@@ -70,7 +70,8 @@ impl ForestGrower {
         for (number, tree) in trees.enumerate() {
             for (contrast, sums) in contrasts.iter().zip(tree.chunks_exact(outputs)) {
                 let Some(level) = contrast.level() else { continue };
-                // A stored split has three values, of which the first is its column. `level` counts from the deepest.
+                // A stored split has three values, of which the first is its column. `level` counts upwards from the
+                // tree's deepest level.
                 let split = self.shape.candidate(number).start + 3 * (depth - 1 - level);
                 let offset = self.shape.feature_stats().start
                     + FEATURE_STATS_LEN * parameters[split] as usize;

@@ -9,9 +9,12 @@
 //! - `found`: for each column, how often it was evaluated for a split, and its total gain.
 //! - `baseline`: for time to event, the baseline hazard integrated over each interval (not a running total).
 //! - `cuts`: each column's quantiles, from which splits are drawn.
-//! - `ranks`: each category value's rank by outcome.
+//! - `ranks`: each category's position when its column's categories are sorted by their rate of the highest-numbered
+//!   outcome (the last class, a high numeric label or high risk; see `estimates.rs`) or, for centred and greedy trees
+//!   with more than two outcomes, by the first principal component of their outcome rates.
 //! - `marginals` (centred and greedy): the fraction of records in each bin of each column.
-//! - `trends` (centred): each column's number of threshold splits so far, and their total gradient sum per output.
+//! - `trends` (centred): each column's number of threshold splits so far, and for each output the total of those
+//!   splits' contrasts (signed gradient sums over the two branches), in noise standard deviations.
 //! - `tuning` (centred): the gradient scale and the weight of interactions between the splits of two tree levels.
 //! - `queries` (greedy): the columns and quantile offsets that each pipeline stage examines next.
 //! - `candidates`: the splits of the trees that the next round sums over.
@@ -29,13 +32,13 @@ use super::method::Method;
 /// Number of quantile cuts per column.
 pub const CUTS: usize = 127;
 
-/// Values per stored split: the column, the cut and the side of missing values. For a numeric column, the cut is the
-/// index of the last bin that goes left. For a categorical column, it is the lowest rank that goes right or, if
+/// Values per stored split: the column, the cut and the branch that missing values take. For a numeric column, the cut
+/// is the index of the last bin that goes left. For a categorical column, it is the lowest rank that goes right or, if
 /// negative, the negated seed of a random subset of the categories.
 pub(super) const SPLIT_LEN: usize = 3;
 
-/// Marks a one-versus-rest split of greedy trees, in which only the value whose rank equals the cut goes right. It is
-/// stored instead of the side of missing values.
+/// Marks a one-versus-rest split of greedy trees, in which only the value whose rank equals the cut goes right. The
+/// marker is stored in the field that otherwise holds the branch for missing values.
 pub(super) const ONE_VERSUS_REST: f32 = 2.0;
 
 /// Values per histogram query of greedy trees: the column, and the offset in `0..CUTS` at which the evenly spaced
@@ -45,7 +48,7 @@ pub(super) const QUERY_LEN: usize = 2;
 /// Length of the `tuning` tensor.
 const TUNING_LEN: usize = 2;
 
-/// Per-feature statistics: times evaluated, and total gain.
+/// Number of statistics per feature: how often the feature was evaluated for a split, and its total gain.
 pub(super) const FEATURE_STATS_LEN: usize = 2;
 
 /// Momentum of gradient steps. Newton steps (`SumKind::is_newton`) use no momentum.

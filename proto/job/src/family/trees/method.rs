@@ -10,14 +10,15 @@ use super::forest::MOMENTUM;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Method {
-    /// Random splits. Private modes add all drawn trees; mode `none` adds those with the highest gain. Needs manifest
-    /// version 12.
+    /// Each round draws candidate trees with random splits. With differential privacy, all candidates are added to the
+    /// model; in privacy mode `none`, only those with the highest gain are added. Needs manifest version 12.
     #[default]
     Random,
-    /// For private modes: random splits that favour informative columns, with centred sums and normalised gradients,
-    /// which improve the signal-to-noise ratio. Needs manifest version 13.
+    /// For jobs with differential privacy: random splits that favour informative columns, with centred sums and
+    /// normalised gradients, which improve the signal-to-noise ratio. Needs manifest version 13.
     Centred,
-    /// For mode `none`: every split is the best one in histograms of gradients, as in XGBoost. Needs manifest version 13.
+    /// For privacy mode `none`: each split is chosen from gradient histograms to maximise the gain, as in XGBoost.
+    /// Needs manifest version 13.
     Greedy,
 }
 
@@ -67,9 +68,9 @@ impl SumKind {
         if self.is_newton() { 7 } else { 5 }
     }
 
-    /// Returns the loss curvature for a numeric or event label, which equals the gradient at a residual of one standard
-    /// deviation or one event. The curvature is 1/4 for Newton steps. Otherwise it is 1, because nodes scale their
-    /// gradients up (`Target::bounded`).
+    /// Returns the factor by which nodes multiply a residual to get its gradient. The residual is measured in standard
+    /// deviations for a numeric label, and is a difference in the number of events for a time-to-event label. The
+    /// loss's second derivative has the same factor. It is 1/4 for Newton steps, and otherwise 1 (`Target::bounded`).
     pub(super) fn unit_curvature(self) -> f32 {
         if self.is_newton() { 0.25 } else { 1.0 }
     }

@@ -14,8 +14,8 @@ const SMOOTHING: f64 = 1.0 / (CUTS + 1) as f64;
 /// The estimated share of records in each [bin](super::bin) of each column. A column's shares are positive and sum to 1.
 ///
 /// A forest without marginals has only quantiles. Quantiles do not give the number of missing values, so the bin for
-/// missing values gets only the smoothing. Nor do they show which category is more frequent in a column with two
-/// categories. Returns `None` if `parameters` is too short.
+/// missing values gets only its part of `SMOOTHING`. Nor do they show which category is more frequent in a column with
+/// two categories. Returns `None` if `parameters` is too short.
 #[must_use]
 pub fn bin_shares(trees: &Trees, outputs: usize, parameters: &[f32]) -> Option<Vec<Vec<f64>>> {
     let shape = Shape::new(trees, outputs);
@@ -63,7 +63,8 @@ fn number_shares(cuts: &[f32], bins: usize) -> Vec<f64> {
     })
 }
 
-/// Estimates each category's share from the column's cuts. Each cut is the first rank to the right of a quantile.
+/// Estimates each category's share from the column's cuts. `ranks` gives each category's position when the categories
+/// are sorted by outcome. Each cut is the first rank to the right of a quantile.
 fn category_shares(cuts: &[f32], ranks: &[f32]) -> Vec<f64> {
     let counts = cuts_per_boundary(cuts.iter().map(|cut| cut - 1.0), ranks.len() - 1);
     let by_rank = shares_between(&counts, |_| 0.5);

@@ -1,7 +1,8 @@
 //! A model state whose model-sized vectors are spooled to scratch storage, with a server step that works in chunks.
 //!
 //! The aggregator uses this form because it trains nothing and needs no model in memory. Only the outline, which is the
-//! state without those vectors, stays in memory. Bytes and hashes equal those of [`ModelState`] and [`Job::apply`].
+//! state without those vectors, stays in memory. The encoded state and its hash are the same as with [`ModelState`] and
+//! [`Job::apply`].
 
 use std::io;
 use std::ops::Range;
@@ -15,7 +16,7 @@ use crate::plan::attempt::{AttemptKind, Summands};
 use crate::plan::{OperationPlan, PlanError};
 use crate::release::{Round, StateAccess, training};
 
-/// Bytes that are read at a time to be hashed.
+/// Size of the read buffer for hashing, in bytes.
 const HASH_CHUNK_BYTES: usize = 4 * CHUNK_LANES;
 
 /// A job's state with its model-sized vectors in scratch storage. Clones share those vectors.
@@ -28,7 +29,7 @@ pub struct SpooledState {
     parameters: usize,
     /// The bytes of [`ModelState::vectors_mut`].
     vectors: Vec<Blob>,
-    /// The bytes of the best evaluation's parameters; empty if there is none.
+    /// The encoded parameters of the model that has scored best in an evaluation so far; empty if there is none.
     best: Blob,
     hash: Digest,
 }

@@ -141,7 +141,8 @@ fn noise_dominated_value_is_suppressed() {
     );
 }
 
-/// Most rows lie exactly at the start of a band, as zeros often do.
+/// Most rows lie in the first band (histogram bin). They could all equal its lower end, as zeros often do, so the
+/// median's interval must cover the whole band.
 #[test]
 fn quantile_interval_covers_its_whole_band() {
     let mut spec = spec();
@@ -270,6 +271,6 @@ fn intervals_reach_their_nominal_coverage() {
         }
     }
     assert!(covered.iter().all(|covered| *covered >= 920), "of {trials}: {covered:?}");
-    // Intervals are no wider than necessary, except that a quantile's is widened by a band.
+    // Intervals are no wider than necessary, except that a quantile's interval is widened by one histogram band.
     assert!(covered[..5].iter().all(|covered| *covered <= 985), "of {trials}: {covered:?}");
 }

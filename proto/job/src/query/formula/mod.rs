@@ -119,8 +119,9 @@ pub enum Operator {
 }
 
 /// A formula with its sums resolved to vector indices. `n` counts the rows in which the columns are present, and
-/// `product` is the index of the sum of the two columns' products. For a quantile, `at` is the level, and `shift` is
-/// the index of the -1 or 1 that moves the quantile to the lower or upper end of its histogram band (see `value`).
+/// `product` is the index of the sum of the two columns' products. For a quantile, `at` is the quantile level (0.5 for
+/// the median), and `shift` is the index of the -1 or 1 that moves the quantile to the lower or upper end of its
+/// histogram band (see `value`).
 #[derive(Debug)]
 pub(super) enum CompiledFormula<'a> {
     Number(f64),
@@ -191,8 +192,9 @@ fn sum_at(sums: &[f64], at: usize) -> f64 {
 }
 
 impl CompiledFormula<'_> {
-    /// Evaluates the formula for a group; `None` is NULL. The sums may be followed by -1 or 1 per table, which moves a
-    /// quantile to the lower or upper end of its histogram band.
+    /// Evaluates the formula for a group; `None` is NULL. In a *noise replicate* (a copy of the sums with simulated
+    /// noise added, from which confidence intervals are estimated), `sums` ends with one extra value per table of sums,
+    /// -1 or 1, which moves a quantile to the lower or upper end of its histogram band.
     pub(super) fn value(&self, sums: &[f64], labels: &[Label]) -> Option<f64> {
         match self {
             Self::Number(number) => Some(*number),
@@ -285,8 +287,9 @@ fn nonzero_variance(variance: f64) -> Option<f64> {
     (variance > 1e-12).then_some(variance)
 }
 
-/// Finds where the cumulative counts reach the fraction `at`, skipping cells that noise made negative. A `shift` of -1
-/// or 1 moves the result to the lower or upper end of its band; 0 interpolates.
+/// Finds where the cumulative counts reach the fraction `at`. Counts that noise made negative are included in the sums,
+/// but the result always lies in a cell with a positive count. A `shift` of -1 or 1 moves the result to the lower or
+/// upper end of its band; 0 interpolates.
 fn quantile(counts: &[f64], key: &Key, at: f64, shift: f64) -> Option<f64> {
     let n = positive(counts.iter().sum())?;
     // Returns the cell that contains a rank, and the rank's fractional position within the cell.
@@ -483,8 +486,8 @@ impl<'a> Sums<'a> {
         Some((self.present(columns)?, self.scaled_column(columns, columns.first()?, squares)?))
     }
 
-    /// Returns the row count, the sums of both columns, and the index of their product. The sum of squares is required
-    /// for `x`, and also for `y` if `squares` is set.
+    /// Returns the row count, the sums of both columns, and the index of the sum of their products. The sum of squares
+    /// is required for `x`, and also for `y` if `squares` is set.
     fn bivariate(
         &self,
         x: &str,

@@ -1,5 +1,5 @@
 //! The evaluation operation, which sums counts and losses on held-out records. Its results determine early stopping and
-//! the best parameters, from the plan and the state alone.
+//! the best parameters. Both decisions are computed from the plan and the state alone.
 
 use serde::{Deserialize, Serialize};
 use tributary_dp::Unit;
@@ -29,9 +29,9 @@ pub struct EvaluationPoint {
 /// Which parameters are released, and how they were chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ModelSelection {
-    /// Training rounds that the released parameters have seen.
+    /// Number of training rounds that produced the released parameters.
     pub trained: u32,
-    /// The evaluation (counted from 0) that measured them; `None` if none did.
+    /// The evaluation (counted from 0) that measured the released parameters; `None` if none did.
     pub evaluation: Option<u32>,
     /// Number of planned evaluations, all of which could influence the selection.
     pub planned_evaluations: u32,
@@ -39,9 +39,10 @@ pub struct ModelSelection {
     pub stopped: bool,
 }
 
-/// Minimum number of held-out persons at which an evaluation counts each person once. Counting all of a person's
-/// records up to the clip norm biases accuracy by up to 2 percentage points. Counting each person once avoids this bias
-/// but lowers the signal-to-noise ratio. With fewer persons than this, the added error from noise exceeds the bias.
+/// Minimum number of held-out persons at which an evaluation counts each person once. The person then contributes the
+/// mean of their records. The alternative, clipping the sum of their records, biases the measured accuracy by up to 2
+/// percentage points. Counting each person once avoids this bias but lowers the signal-to-noise ratio. Below this
+/// minimum, the added error from noise exceeds the bias.
 const MIN_PERSONS_TO_COUNT_ONCE: f64 = 5000.0;
 
 pub(super) struct Evaluation;
@@ -76,7 +77,7 @@ impl Plan {
         self.for_operation(Operation::Evaluation)
     }
 
-    /// Returns which parameters would be released as the model if the job ended in this state.
+    /// Identifies the parameters that would be released as the model if the job ended in this state.
     #[must_use]
     pub fn model_selection(&self, state: &ModelState) -> ModelSelection {
         let (completed_evaluations, planned_evaluations) =
@@ -193,8 +194,8 @@ impl OperationPlan {
     }
 }
 
-/// Whether evaluation counts each person once. At least `MIN_PERSONS_TO_COUNT_ONCE` persons must be held out even if
-/// each has the maximum number of records.
+/// Whether evaluation counts each person once. This requires at least `MIN_PERSONS_TO_COUNT_ONCE` held-out persons,
+/// estimated as the held-out records divided by the maximum number of records per person.
 pub(super) fn counts_once(job: &PlanInputs<'_>) -> bool {
     let held_out = job.spec.evaluation.map_or(0.0, |e| e.holdout) * job.records as f64;
     job.version.counts_persons_once()

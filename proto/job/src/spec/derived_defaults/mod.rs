@@ -1,6 +1,6 @@
-//! Derived defaults. Rounds, optimiser, clip norm, sampling rate and measurement noise (the noise multipliers of rounds
-//! that do not train, such as evaluation) that a job file omits ("open" settings) are chosen from epsilon, the declared
-//! records and the model.
+//! Derived defaults. A job file may omit the rounds, optimiser, clip norm, sampling rate and measurement noise (the
+//! noise multipliers of rounds that do not train, such as evaluation). Omitted settings, called *open*, are chosen from
+//! epsilon, the declared records and the model.
 //!
 //! A file is read before the record counts are known. Until [`JobSpec::resolve_defaults`], the job holds the values for
 //! [`PLACEHOLDER_RECORDS`], so every setting always has a value. Manifests and older nodes see only explicit values.
@@ -56,7 +56,8 @@ impl DefaultSettings {
 pub struct OmittedSettings {
     rounds: bool,
     learning_rate: bool,
-    /// Optimiser, momentum and final learning rate, if the file sets no optimiser setting at all.
+    /// Whether the optimiser, momentum and final learning rate are open. They are open only if the file omits all
+    /// three, as well as `learning_rate`, `server` and `local`.
     optimiser: bool,
     clip_norm: bool,
     sampling_rate: bool,
@@ -210,9 +211,9 @@ impl JobSpec {
         self.open.noise.fill(self);
     }
 
-    /// Takes the method and the shape of trees from the job whose model this one continues, unless the job file sets
-    /// them. Defaults differ between manifest versions, and a model can only be continued with the tree settings with
-    /// which it was trained.
+    /// For boosted trees, copies the tree-building method and the tree shape from the job whose model this job
+    /// continues to train, unless the job file sets them. Defaults differ between manifest versions, and a model can
+    /// only be continued with the tree settings with which it was trained.
     pub fn inherit_defaults_from(&mut self, earlier: &Self) {
         if self.privacy.mode.is_private() == earlier.privacy.mode.is_private() {
             self.open.trees.inherit(&mut self.model, &earlier.model);
@@ -297,8 +298,8 @@ impl JobSpec {
         (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))
     }
 
-    /// Fills in the open settings for a total of `records` records over all agencies, but keeps the settings marked as
-    /// open.
+    /// Fills in the open settings for a total of `records` records over all agencies, but does not clear their flags in
+    /// `open`.
     pub(super) fn fill_open(&mut self, records: u64) {
         trees::fill_model(self, records);
         if self.open.any() {

@@ -5,7 +5,8 @@
 //! round's mean has noise of about `sqrt(rounds) / (mu records)` per weight, where mu is the job's Gaussian privacy
 //! parameter. Over all rounds each weight accumulates noise of `total_step / (mu records)`, and tabular models tolerate
 //! up to [`MAX_WEIGHT_NOISE`]. Without privacy, the same limit on the total step length prevents overfitting on small
-//! tables. Below, a flag in `job.open` is true if the job file omits that setting.
+//! tables. Below, a flag in `job.open` is true if the job file omits that setting. The exception is
+//! `job.open.optimiser`, which also requires the file to omit the momentum, both learning rates, `server` and `local`.
 
 use super::measurements::concentrated_mu;
 use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE};
@@ -15,14 +16,16 @@ use crate::spec::{LabelValues, OptimiserKind, PrivacyMode, PrivacySpec};
 /// Noise that each weight may accumulate, as a standard deviation. Measured on tables of 5,000 to 50,000 records.
 const MAX_WEIGHT_NOISE: f64 = 0.15;
 
-/// Mean learning rate for which rounds are planned.
+/// Mean learning rate that is assumed when the number of rounds is chosen.
 const PLANNED_RATE: f64 = 4.0;
 
-/// Maximum initial learning rate without momentum, for clipped and for unclipped gradients.
+/// Maximum initial learning rate without momentum. The first value is for clipped gradients, and the second for
+/// unclipped ones.
 const MAX_RATE: (f64, f64) = (16.0, 4.0);
 
-/// Maximum effective learning rate, `learning_rate / (1 - momentum)`, for unclipped gradients with momentum: for binary
-/// or numeric labels, and for multiclass labels, where a record's gradient is spread over the weights of all classes.
+/// Maximum effective learning rate, `learning_rate / (1 - momentum)`, for unclipped gradients with momentum. The first
+/// value is for binary or numeric labels. The second is for multiclass labels, where a record's gradient is spread over
+/// the weights of all classes.
 const MAX_RATE_WITH_MOMENTUM: (f64, f64) = (10.0, 15.0);
 
 /// Momentum for training without noise, where it speeds convergence and damps oscillation (accuracy rose by 0.03 on a
@@ -30,7 +33,8 @@ const MAX_RATE_WITH_MOMENTUM: (f64, f64) = (10.0, 15.0);
 /// tables.
 const MOMENTUM: f32 = 0.9;
 
-/// Minimum and maximum default rounds. A round takes at least a fifth of a second.
+/// Minimum and maximum default rounds. The maximum limits the job's duration, assuming about 0.2 s or more per round in
+/// a real federation.
 const DEFAULT_ROUNDS_RANGE: (f64, f64) = (100.0, 400.0);
 
 /// The final learning rate as a fraction of the first. The fraction is small because the noise of the last steps

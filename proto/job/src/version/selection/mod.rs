@@ -18,8 +18,8 @@ impl Version {
     #[must_use]
     pub fn known_for(spec: &JobSpec, declared: &[u64], is_continuation: bool, known: u32) -> Self {
         let is_known = |version: &Self| version.number() <= known;
-        // A job that an older client submitted has the attempt settings of version 12. Do not give it version 13,
-        // which that client cannot read.
+        // A job from an older client has both `reserve_spare_attempts` and `always_allow_dropouts` set, which is how
+        // version 12 behaves. Do not give it version 13, which that client cannot read.
         let allows_thirteen =
             spec.secure_aggregation.adapts_attempts() && is_known(&Self::THIRTEEN);
         // From version 13, truncation keeps part of the prompt before a long answer, and the model card names the base
@@ -77,8 +77,8 @@ fn lacks_headroom(
 
 /// Whether clamping would affect feature standardisation or the fairness verdict.
 ///
-/// A column without missing values has as many values as there are records. If the count of its values is clamped and
-/// their sum is not, the mean is off by many standard deviations.
+/// Standardisation divides a column's sum by its count of values, which can be as large as the record count. If that
+/// count is clamped and the sum is not, the mean is off by many standard deviations.
 fn clamps_decisive_counts(
     spec: &JobSpec,
     declared: &[u64],

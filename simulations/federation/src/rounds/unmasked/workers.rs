@@ -20,7 +20,8 @@ use crate::{parallel, trainers};
 /// One agency's part in an attempt.
 pub struct Task {
     pub agency: usize,
-    /// Index of the group sum to which the vector is added.
+    /// Index of the sum to which the vector is added. There are several sums only if the scenario's defence divides the
+    /// agencies into groups.
     pub group: usize,
     /// The indices from which the agency's random seeds for this attempt are derived.
     pub draws: Draws,
@@ -37,7 +38,7 @@ pub struct AttemptInputs<'a> {
     pub agencies: &'a [Agency],
 }
 
-/// The new client states after a round, by agency index.
+/// The new client states (SCAFFOLD control variates or personalised layers) after a round, by agency index.
 pub type ClientStateUpdates = Vec<(usize, Vec<f32>)>;
 
 /// One worker per concurrent trainer.

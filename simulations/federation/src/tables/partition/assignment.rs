@@ -1,7 +1,7 @@
 //! Assigns rows to agencies.
 //!
-//! This module works on row indices and does no I/O. Test rows are drawn from the seed first, so all partitions of a
-//! table with one seed are evaluated on the same records.
+//! This module works on row indices and does no I/O. Test rows are drawn with the seed before any row is assigned to an
+//! agency, so all partitions of a table with one seed are evaluated on the same records.
 //!
 //! A *unit* is assigned as a whole: a single row, or a person with all of their rows. A row's *partition key* is its
 //! label or its value in the partition column.
@@ -33,7 +33,7 @@ pub(super) fn assign_rows(
         return Err("the table has no records".to_owned());
     }
     // If the partition column identifies persons, holding out a person removes that partition key from training. Allow
-    // this while one key per agency remains.
+    // this as long as at least as many keys as agencies remain.
     let spare_keys = match by {
         PartitionRule::Column { .. } if rows.has_persons() => {
             rows.key_count().saturating_sub(agencies)

@@ -55,7 +55,7 @@ impl Rows {
         self.key_by_text.len()
     }
 
-    /// Returns a row's partition key.
+    /// Returns the number of a row's partition key.
     pub(super) fn key(&self, row: u32) -> usize {
         self.key_by_row.get(row as usize).map_or(0, |key| *key as usize)
     }
@@ -78,7 +78,8 @@ impl Rows {
         found
     }
 
-    /// Describes the keys that were assigned to an agency of another name. `assignment` holds each row's agency.
+    /// Lists, for each agency, the keys of its rows that differ from the agency's name. `assignment` holds each row's
+    /// agency.
     pub(super) fn describe_mismatches(
         &self,
         assignment: &[u32],

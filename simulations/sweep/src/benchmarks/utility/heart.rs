@@ -1,6 +1,5 @@
-//! Heart disease at four hospitals (UCI, Janosi et al. 1988) by the protocol of FLamby (du Terrail
-//! et al. 2022, "FLamby", section 3 and its `fed_heart_disease`): ten columns, rows without missing values,
-//! the published split.
+//! Heart disease at four hospitals (UCI, Janosi et al. 1988) prepared as in FLamby (du Terrail et al. 2022, "FLamby",
+//! section 3 and its `fed_heart_disease`): ten columns, rows without missing values, the published split.
 
 use std::path::Path;
 
@@ -15,7 +14,8 @@ const HOSPITALS: [&str; 4] = ["cleveland", "hungarian", "switzerland", "va"];
 /// derived from the last, the diagnosis (0 to 4).
 const COLUMNS: &str = "age,sex,cp,trestbps,chol,fbs,restecg,thalach,exang,oldpeak,disease";
 
-/// Reads `processed.<hospital>.data` and `flamby_split.csv` (center, 0-based line, train or test).
+/// Reads `processed.<hospital>.data` and `flamby_split.csv` (hospital, 0-based line, train or test). With `validation`,
+/// every fifth training row is held out for evaluation and the test rows are discarded.
 ///
 /// # Errors
 /// A file that is missing or not as expected; the message quotes no data values.

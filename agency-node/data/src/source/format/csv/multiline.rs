@@ -11,14 +11,14 @@
 //!   lines can still be recognised: writers double each quotation mark within a cell, so an apparent quoted cell on a
 //!   continuation line contains nothing but quotation marks.
 //! - In other narrow tables, only lines that open a quoted cell are certain to start a row. One row still cannot affect
-//!   properly quoted rows, because each closing mark has its own opening mark. Only two rows with stray marks can
-//!   absorb the rows between them. They absorb at most `rows` rows, the largest number of row-like lines that any cell
-//!   had at registration.
+//!   properly quoted rows: its stray opening mark cannot pair with their closing marks, because their own opening marks
+//!   come first. Only two rows with stray marks can absorb the rows between them. They absorb at most `rows` rows, the
+//!   largest number of row-like lines that any cell had at registration.
 //!
-//! In that last case a rule can only bound the effect of a row, not eliminate it. Take k lines that are valid rows,
-//! between a line that opens a quoted cell and one that closes it. If such cells are supported at all, all k + 2 lines
-//! form one row; without the opening and closing lines there are k rows. So one of the two lines changes the count by
-//! at least (k - 1) / 2.
+//! In narrow tables without `quoted`, a rule can only bound the effect of a row, not eliminate it. Take k lines that
+//! are valid rows, between a line that opens a quoted cell and one that closes it. If such cells are supported at all,
+//! all k + 2 lines form one row; without the opening and closing lines there are k rows. So one of the two lines
+//! changes the count by at least (k - 1) / 2.
 //!
 //! A cell whose lines contradict the rule invalidates only its own row. Registration stores the `quoted` rule if it
 //! fits the file (`evidence.rs`), and otherwise a [`super::Quoting`]. The other rules remain for datasets that were
@@ -34,14 +34,15 @@ use super::record::Record;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TextRule {
-    /// Whether a line with all cells of a row always starts a row, even inside an open quoted cell.
+    /// Whether a line that has as many cells as the header always starts a new row, even inside an open quoted cell.
     pub whole_rows: bool,
     /// Whether the first line of every row must contain or open a quoted cell.
     #[serde(default)]
     pub quoted: bool,
-    /// Maximum lines in a quoted cell, unless `whole_rows` is set.
+    /// Maximum number of lines in a quoted cell. Ignored if `whole_rows` is true.
     pub lines: u64,
-    /// Maximum row-like lines in a quoted cell, unless `whole_rows` is set; equal to `lines` if left out.
+    /// Maximum number of lines in a quoted cell that look like complete rows; equal to `lines` if left out. Ignored if
+    /// `whole_rows` is true.
     pub rows: Option<u64>,
     /// Whether unquoted cells may contain quotation marks, as in `6"`.
     pub loose_marks: bool,
@@ -75,7 +76,8 @@ impl OpenEnds {
     }
 }
 
-/// Maximum lines in a quoted cell, for files that were registered before this limit was detected.
+/// Maximum lines in a quoted cell, for files that were registered by a version that did not yet detect and store this
+/// limit.
 const DEFAULT_MAX_LINES: u64 = 1000;
 
 impl TextRule {
@@ -156,7 +158,7 @@ pub(super) struct LineShape {
     pub(super) line: Line,
     /// Number of cells that end on the line.
     cells: usize,
-    /// Whether the line has all cells of a row, not all of them empty.
+    /// Whether the line has a cell for every column, and at least one cell is non-empty.
     pub(super) is_row: bool,
     /// Whether the line has fewer cells than a row, so that the quoted cell that it leaves open could be the row's next
     /// cell.

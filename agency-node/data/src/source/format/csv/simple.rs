@@ -1,5 +1,5 @@
-//! A zero-copy fast path for *simple* lines, each of which is one row under every quoting rule. Nearly all lines are
-//! simple.
+//! A zero-copy fast path for *simple* lines. A simple line is exactly one row, whichever rule is used to recognise
+//! multiline quoted cells. Nearly all lines are simple.
 //!
 //! A simple line has as many cells as the header, not all of them empty, and quotation marks only around whole cells.
 //! All other lines are left to [`super::records`].
@@ -23,8 +23,8 @@ pub(super) struct RowFormat {
 /// The byte range of a cell, without its quotation marks.
 pub(super) type Span = (usize, usize);
 
-/// Calls `row` with the cells of each leading simple line of `bytes`, up to `max_rows` times. Returns the number of
-/// lines and bytes consumed.
+/// Calls `row` with the cells of each line of `bytes`. Stops before the first line that is not simple, or after
+/// `max_rows` lines. Returns the number of lines and bytes consumed.
 #[inline]
 pub(super) fn read(
     bytes: &[u8],

@@ -2,7 +2,7 @@
 //!
 //! The columns are `file` (the relative path, with `/`), `label` (the first component of that path) and the content:
 //! `text`, or an image's pixel values `p0`, `p1`, ... Files are read one at a time in path order. An invalid file gives
-//! a defective row rather than an error, so that no file determines whether the folder can be read.
+//! a defective row rather than an error, so that no single file can make reading the folder fail.
 
 mod image;
 
@@ -192,7 +192,7 @@ fn list_files(
     for entry in fs::read_dir(&dir).map_err(io)? {
         let entry = entry.map_err(io)?;
         let (name, kind) = (entry.file_name(), entry.file_type().map_err(io)?);
-        // Windows metadata files are not records either.
+        // Skip hidden files and Windows metadata files.
         let hidden = ["desktop.ini", "thumbs.db"];
         let lower = name.to_string_lossy().to_lowercase();
         if lower.starts_with('.') || hidden.contains(&lower.as_str()) {

@@ -1,9 +1,9 @@
 //! The JSON lines reader: one object per line, whose keys are the columns.
 //!
-//! If a line lacks a column's key, that cell is missing. Even a column whose key occurs in no line is not an error,
-//! because a single record with that key would remove the error and so reveal its own presence. Nested keys are
-//! addressed with a dot (`visit.date`). An array reads as a missing cell. The array's JSON text is available through
-//! `Row::list`, which only jobs that train on conversations use.
+//! If a line lacks a column's key, that cell is missing. A key that occurs in no line causes no error either, because
+//! such an error would reveal whether any record has that key. Nested keys are addressed with a dot (`visit.date`). An
+//! array reads as a missing cell. The array's JSON text is available through `Row::list`, which only jobs that train on
+//! conversations use.
 
 mod texts;
 
@@ -99,8 +99,8 @@ impl<R: Read> JsonLines<R> {
         Self { source, columns, text, line: 0, by_columns: None }
     }
 
-    /// Forces the encoding that the file had at registration, if one is given. Otherwise the encoding is detected from
-    /// the first bytes, which would let the first row affect all others.
+    /// Forces the encoding that the file had at registration, if one is given. With `None`, the encoding is detected
+    /// from the first bytes, so the first row can affect how all others are read.
     #[must_use]
     pub fn fixed_encoding(mut self, encoding: Option<&'static encoding_rs::Encoding>) -> Self {
         encoding.into_iter().for_each(|encoding| self.source.get_mut().fix_encoding(encoding));
@@ -189,7 +189,8 @@ impl<R: Read> Table for JsonLines<R> {
         };
         let text = self.text.trim_ascii();
         self.by_columns = Some(self.by_columns.is_none() && texts::is_column_oriented(text));
-        // The retry for `NaN` and `Infinity` reports some texts twice, but a survey counts each key once per row.
+        // The retry for `NaN` and `Infinity` reports some texts twice, but the survey (the scan that infers the table's
+        // format) counts each key once per row.
         let is_parsed = is_within_limit
             && (texts::visit(text, on_text)
                 || replace_non_finite(text).is_some_and(|text| texts::visit(&text, on_text)));
@@ -270,7 +271,7 @@ impl<'de> Visitor<'de> for Object<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        // The columns that are already set, and whether by an exact name.
+        // The columns that a key has already set, each with whether that key matched the column's name exactly.
         let mut seen: Vec<(&Vec<usize>, bool)> = Vec::new();
         let mut path = String::new();
         while let Some(key) = map.next_key::<std::borrow::Cow<'de, str>>()? {

@@ -32,7 +32,7 @@ pub(crate) struct WorkbookTable {
     pending: VecDeque<SheetRow>,
     /// Name and sheet column of each column that has a header cell.
     columns: Vec<(String, u32)>,
-    /// Sheet columns of the selected columns.
+    /// The position in the sheet of each selected column.
     selected: Vec<u32>,
     /// The number of rows above the header.
     rows_above_header: u32,
@@ -49,7 +49,7 @@ pub(crate) struct WorkbookTable {
 }
 
 impl WorkbookTable {
-    /// Opens the sheet that `options` names, or the only one, and reads its header.
+    /// Opens the sheet that `options` names (by default the only sheet with data), and reads its header.
     pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
         let mut table = Self {
             batches: sheet::stream(path, options.part.sheet.as_deref())?,

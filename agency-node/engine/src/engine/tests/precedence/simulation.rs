@@ -1,7 +1,7 @@
 //! A seeded simulation which tests that jobs competing for privacy budget do not deadlock. It uses the real node
-//! engines and the aggregator's job coordinators. Budgets, slots, the order of approvals and of frames, and restarts of
-//! nodes and of the aggregator are random. Approvals never time out, so each job must either certify a round or be
-//! refused because another job has spent the budget.
+//! engines and the aggregator's job coordinators. Budgets and slot counts are random, approvals and frames arrive in
+//! random order, and the nodes and the aggregator restart at random times. Approvals never time out, so each job must
+//! either certify a round or be refused because another job has spent the budget.
 //!
 //! `TRIBUTARY_TEST_SEEDS` sets the number of seeds.
 
@@ -99,8 +99,8 @@ impl Simulation {
         for agency in 0..AGENCIES {
             let ignores_ranks = simulation.random_below(AGENCIES) < old_nodes;
             // The aggregator offers a node no more jobs than the node has slots (`max_training_jobs`), unless the
-            // node's policy has changed since its hello. Having fewer slots than jobs is simulated only for nodes that
-            // respect ranks.
+            // node's policy has changed since its hello. Only nodes that respect ranks may get fewer slots than jobs in
+            // this simulation.
             let slots = if ignores_ranks { JOBS } else { 1 + simulation.random_below(JOBS) };
             let stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
             let approval = Rules { stewards, ..Rules::default() };

@@ -243,7 +243,7 @@ pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
             newest.length
         );
     }
-    // If the head file exists, the comparison with that file above has shown that the export is complete.
+    // If the head file exists, the check above has shown that the export is complete.
     let has_head = storage.ledger_head().read()?.is_some();
     let mut ledger = BudgetLedger::replay(&entries)?;
     let missing = entries.get(lines.len()..).unwrap_or_default();
@@ -294,8 +294,8 @@ pub(crate) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
     end_jobs(dir, &storage, Some(&mut ledger), ROLLBACK_END_REASONS).await?;
     halt::resolve(&storage, None).await?;
     println!(
-        "entries up to {} are written off; every budget in this ledger counts as spent. Data about other people can be \
-         registered as new datasets",
+        "any lost entries up to {} are written off; every budget in this ledger counts as spent. Data about other \
+         people can be registered as new datasets",
         head_text(&lost_head)
     );
     Ok(())
@@ -306,7 +306,7 @@ async fn is_halted(storage: &Storage) -> anyhow::Result<bool> {
     Ok(storage.halt().await?.is_some_and(|halt| halt.why.is_some()))
 }
 
-/// Accepts the ledger as up to date although its head file is lost, or the aggregator reports a longer ledger.
+/// Accepts the ledger as up to date even though its head file is lost or the aggregator reports a longer ledger.
 pub(crate) async fn accept_head(dir: &DataDir, head: &str) -> anyhow::Result<()> {
     let storage = dir.storage_unchecked().await?;
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;

@@ -25,7 +25,7 @@ pub(crate) enum RecordStatus {
     Complete,
     /// A quoted cell is never closed. The record consists of its first line only.
     Unclosed,
-    /// The record has no quoted cell, although the file's rule requires one.
+    /// The record has no quoted cell, although the file's [`TextRule`] requires one.
     Unquoted,
 }
 
@@ -105,7 +105,7 @@ impl<R: Read> RecordReader<R> {
         self.lines.buffered_lines()
     }
 
-    /// Buffers up to `count` lines, within the size limit of a quoted cell.
+    /// Buffers up to `count` lines, stopping early once they total `MAX_QUOTED_BYTES`.
     ///
     /// # Errors
     /// If reading the source fails.
