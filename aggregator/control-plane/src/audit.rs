@@ -92,7 +92,7 @@ pub enum AuditEvent {
         /// The machine that the command claims to run on.
         machine: String,
     },
-    /// A revoked user may sign in through the OpenID Connect provider again.
+    /// A revoked user was readmitted, and may sign in through the OpenID Connect provider again.
     Admitted {
         /// Role and name.
         member: String,

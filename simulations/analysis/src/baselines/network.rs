@@ -31,7 +31,8 @@ const MIN_STEPS: usize = 100;
 const LEARNING_RATE: f32 = 0.05;
 /// Heavy-ball momentum.
 const MOMENTUM: f32 = 0.9;
-/// Learning rate for regression, which uses Adam because Adam's steps do not grow with the unbounded residuals.
+/// Learning rate for `Recipe::Regression`, which uses Adam because Adam's steps do not grow with the unbounded
+/// residuals.
 const ADAM_RATE: f32 = 0.005;
 /// Maximum passes when a network is trained to convergence.
 const MAX_CONVERGENCE_PASSES: u32 = 60;
@@ -102,11 +103,12 @@ impl Passes {
 /// The training schedule of a baseline.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Recipe {
-    /// Tabular classification, for a few passes.
+    /// A table with a label, trained for a few passes.
     Table,
-    /// Tabular classification, trained until lowering the learning rate no longer improves the validation loss.
+    /// A table with a label, trained until lowering the learning rate no longer improves the validation loss.
     ToConvergence,
-    /// Tabular regression.
+    /// Regression on an unlabelled table, whose features are the targets. Jobs with a numeric label use `Table` or
+    /// `ToConvergence`.
     Regression,
     /// A language model. The fields are the settings of an agency's local training, and the maximum number of times to
     /// repeat it.

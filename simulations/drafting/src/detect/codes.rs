@@ -22,8 +22,8 @@ const MAX_ORDERED_SHARE: f64 = 0.5;
 /// first appearance.
 const SMOOTH_FREQUENCIES: f64 = 1.7;
 
-/// Codes that are numbered in order of frequency have smooth frequencies, as a column of counts does. A column with
-/// smooth frequencies is therefore still tested for being such codes if it has at least this many distinct values.
+/// Codes that are numbered in order of frequency have smooth frequencies, as a column of counts does. Smooth
+/// frequencies therefore do not rule out codes in a dense, non-negative column with at least this many distinct values.
 const MIN_RANKED_VALUES: usize = 100;
 
 /// A numeric target may hold codes, such as diagnoses, only if the median gap between adjacent values is at least this

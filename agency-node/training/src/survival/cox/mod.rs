@@ -1,5 +1,4 @@
-//! [`Trainer`] for times to an event: proportional hazards in the piecewise-exponential form, in plain
-//! Rust.
+//! A pure Rust [`Trainer`] for time-to-event data, which fits a piecewise-exponential proportional hazards model.
 //!
 //! Cox's partial likelihood compares each event with all records still at risk, so one record is part of the terms of
 //! all others: no record has a gradient of its own to clip, and the agencies' gradients do not add up to the gradient

@@ -17,8 +17,8 @@ use crate::regression::triangle;
 /// One step changes the linear predictor of a nonlinear model by at most this much, as a root mean square.
 const MAX_PREDICTOR_STEP: f64 = 1.5;
 
-/// A step that changes the linear predictor by more than this began too far from the solution for its round to be
-/// pooled.
+/// If a step exceeds the noise and changes the linear predictor by more than this, it began too far from the solution,
+/// and its round is not pooled. See [`Newton::has_moved_far`].
 const MAX_POOLED_STEP: f64 = 0.3;
 
 /// The clip norm rises until the estimated bias from clipping is at most this many standard errors. These standard
@@ -184,8 +184,9 @@ impl Newton {
         let single_event =
             if self.family == Family::Linear { 0.0 } else { 1.0 / self.variance.sqrt() };
         let typical_norm = size.sqrt() * (spread + single_event).max(self.dispersion.sqrt());
-        // A clip norm up to the value computed here costs little: it widens the confidence intervals by 4 % and adds
-        // 3 % of noise to the meat.
+        // A clip norm up to the value computed here costs little: it widens the confidence intervals by at most about 4
+        // %, and the standard deviation of the noise in the whitened meat is at most 3 % of the dispersion, which is
+        // the expected size of its diagonal entries.
         let meat_noise = self.noise / (MEAT_ROUNDS as f64 * POOLED_MATRIX_SHARE).sqrt();
         let low_cost_norm = (0.3 / self.pooled_score_noise()).min((0.03 / meat_noise).sqrt())
             * (self.units * self.dispersion).sqrt();

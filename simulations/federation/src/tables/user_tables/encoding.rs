@@ -5,7 +5,7 @@ use std::io::{self, Read};
 /// Bytes that are read at a time.
 const CHUNK: usize = 1 << 18;
 
-/// Whether a file is UTF-8. Reads it up to the first byte that is not.
+/// Whether a file is UTF-8. Reading stops at the first chunk with invalid UTF-8 or a NUL byte.
 pub(super) fn is_utf8(mut file: impl Read) -> io::Result<bool> {
     let mut text = Vec::with_capacity(CHUNK + 4);
     loop {
