@@ -60,6 +60,9 @@ fn growth(part: &Value) -> f64 {
         }
         // Each byte outside printable ASCII becomes a two-byte character, so repeated steps grow exponentially.
         Some("ByteLevel") => 2.0,
+        // The prefix is repeated after every added token in a text. This estimate assumes one repetition per three
+        // bytes, which keeps Llama's three-byte prefix within the limit.
+        Some("Prepend") => 1.0 + text(part.get("prepend")).len() as f64 / 3.0,
         _ => 1.0,
     };
     component_growth.max(1.0) * children(part).map(growth).product::<f64>()
@@ -123,6 +126,13 @@ mod tests {
         };
         assert_eq!(check_file(vec![table(33)], Value::Null), Ok(()));
         assert!(check_file(vec![table(33); 2], Value::Null).unwrap_err().contains("more than one"));
+        let prepend = |prefix: &str| json!({ "type": "Prepend", "prepend": prefix });
+        assert_eq!(check_file(vec![prepend("\u{2581}"), replace("\u{2581}")], Value::Null), Ok(()));
+        assert!(
+            check_file(vec![prepend(&"a".repeat(99))], Value::Null)
+                .unwrap_err()
+                .contains("times longer")
+        );
         let byte_level_steps = |count| vec![json!({ "type": "ByteLevel" }); count];
         assert_eq!(check_file(byte_level_steps(1), Value::Null), Ok(()));
         assert!(
