@@ -49,7 +49,8 @@ fn find_for_agencies(
         }
         let refusal =
             QueryRefusal::from_status(same_name.first()?).filter(|r| !r.is_about_study())?;
-        agencies.retain(|agency| *agency != refusal.agency);
+        // A job that only shares the name may have been refused by an agency that is not listed here.
+        agencies.remove(agencies.iter().position(|agency| *agency == refusal.agency)?);
         refused.push(refusal);
     }
     None

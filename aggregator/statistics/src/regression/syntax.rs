@@ -197,7 +197,12 @@ impl Parser {
                 break;
             };
             self.next += 1;
-            let right = self.expression(operator_precedence, depth)?;
+            // As in R and Python, `x^2^3` means `x^(2^3)`.
+            let right = if symbol == "^" {
+                self.expression(operator_precedence - 1, depth + 1)?
+            } else {
+                self.expression(operator_precedence, depth)?
+            };
             left = Expression {
                 position,
                 node: Node::Binary(symbol, Box::new(left), Box::new(right)),
@@ -252,6 +257,14 @@ impl Parser {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn powers_associate_to_the_right() {
+        let (_, terms) = parse("y ~ x^2^3").unwrap();
+        assert!(
+            matches!(terms.node, Node::Binary("^", base, _) if matches!(base.node, Node::Name(_)))
+        );
+    }
 
     #[test]
     fn signed_exponent_is_part_of_its_number() {

@@ -126,7 +126,12 @@ fn certificate_line(dir: &DataDir, config: &Config) -> String {
         let (serial, end) = (credentials.certificate()?.serial, credentials.not_after()?);
         let (end, due) = (certificate::utc(end), certificate::utc(credentials.renewal_due()?));
         let renewal = match (&config.tls, credentials.not_after()? < std::time::SystemTime::now()) {
-            (Some(_), _) => "renewal is left to the agency's own certificate authority".to_owned(),
+            (Some(_), true) => {
+                "EXPIRED: renew it at the agency's own certificate authority".to_owned()
+            }
+            (Some(_), false) => {
+                "renewal is left to the agency's own certificate authority".to_owned()
+            }
             (None, true) => {
                 "EXPIRED: run `agency-node renew --token-file` with a new token".to_owned()
             }
