@@ -52,7 +52,7 @@ const SECTIONS: &[Section] = &[
         "Check models and privacy",
         &[
             ("model", "Export, release and verify models; pin a base model's version"),
-            ("privacy", "Compute noise and epsilon, check statements, test the DP code"),
+            ("privacy", "Compute noise and epsilon, verify privacy statements, audit DP"),
         ],
     ),
     (

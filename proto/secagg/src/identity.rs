@@ -1,4 +1,5 @@
-//! Long-lived Ed25519 signing identities. They are certified out of band, and are separate from the TLS keys.
+//! Long-lived Ed25519 signing identities. They are separate from the TLS keys, and parties authenticate them by
+//! comparing fingerprints out of band.
 
 use std::fmt;
 

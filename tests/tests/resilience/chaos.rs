@@ -10,7 +10,7 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call_within;
 
 #[test]
-fn repeated_kills_lose_no_round_or_charge() {
+fn repeated_kills_lose_no_round_and_keep_budget_charges_correct() {
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().join("chaos");
     let aggregator = binaries::path(Program::Aggregator);

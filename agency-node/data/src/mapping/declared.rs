@@ -44,7 +44,8 @@ impl Mapping {
         self.types.get(column)
     }
 
-    /// Whether a job can depend on a column of the file.
+    /// Whether this source column can affect a job: a column rule or the row filter reads it, or the mapping keeps
+    /// unmapped columns.
     pub(crate) fn exposes(&self, column: &str) -> bool {
         let key = column_key(column);
         let mut inputs =

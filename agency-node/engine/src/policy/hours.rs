@@ -11,7 +11,7 @@ use super::error::HoursError;
 /// The number of minutes in a day.
 const MINUTES_PER_DAY: u16 = 24 * 60;
 
-/// A time window in UTC. If `to` is not after `from`, the window extends into the next day.
+/// A time window in UTC. If `to` is before `from`, the window extends into the next day.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(try_from = "Fields")]
 #[schemars(into = "Fields")]

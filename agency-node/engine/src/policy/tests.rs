@@ -248,7 +248,7 @@ fn a_microbatch_of_a_transformer_takes_memory() {
     let wide = [("context = 32", "context = 256"), ("microbatch = 16", "microbatch = 256")];
     let large = memory(&wide);
     // The microbatch grows from 512 to 65,536 token positions. Each position holds 576 values for the transformer block
-    // and 90 for the logits. All 666 values are counted twice, at four bytes each.
+    // and 90 for the logits. Each of these 666 values takes four bytes, and its gradient another four.
     let expected = ((65_536 - 512) * 2 * 4 * (320 + 256 + 90)) >> 20;
     assert!((large - small).abs_diff(expected) <= 1, "{small} {large} {expected}");
 }

@@ -85,7 +85,7 @@ fn parse_job_reference(model_or_job: &str) -> anyhow::Result<LineageSubject> {
     }
     let job = JobName::parse("job", model_or_job.to_owned());
     Ok(LineageSubject::Job(
-        job.with_context(|| format!("{model_or_job} is neither a file nor a job name"))?,
+        job.with_context(|| format!("{model_or_job} is neither a file nor a job's identifier or hash"))?,
     ))
 }
 

@@ -56,9 +56,9 @@ pub fn limit_evaluations(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
     })
 }
 
-/// Makes a job reserve privacy budget for spare attempts (retries of failed rounds) and always calibrate its noise for
-/// dropouts, if one of its agencies supports only manifest versions before 13, which always do both. The plan shown to
-/// the submitter is then the one that runs. A job that needs version 13 or later anyway is unchanged.
+/// Applies the rules of manifest versions before 13 if one of the job's agencies supports only those versions: the job
+/// reserves privacy budget for spare attempts (retries of failed rounds), and always calibrates its noise for dropouts.
+/// The plan shown to the submitter is then the one that runs. A job that needs version 13 or later anyway is unchanged.
 pub fn limit_attempts(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) {
     let mut known_versions = spec.agencies.iter().filter_map(|name| versions.get(name));
     let needs_upgrade = Version::minimum_for(spec).adapts_attempts();

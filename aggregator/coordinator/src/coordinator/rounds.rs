@@ -392,8 +392,8 @@ impl Coordinator {
         let waiting = Stage::Waiting { deadline: u64::MAX, not_before: 0 };
         match std::mem::replace(&mut self.stage, waiting) {
             Stage::Running(attempt) => {
-                // Ignore attempts with dropouts: waiting for a silent agency does not measure the job's work, and
-                // `last_attempt_millis` is the time that other jobs get before this job's next turn.
+                // `last_attempt_millis` sets how much time other jobs get before this job's next turn. Ignore attempts
+                // with dropouts, whose duration may include waiting for a silent agency.
                 if attempt.late.is_empty() && attempt.dropped.is_empty() {
                     self.last_attempt_millis = now.millis.saturating_sub(attempt.started);
                 }

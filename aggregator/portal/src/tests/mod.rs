@@ -314,7 +314,7 @@ async fn job_and_model_pages_show_their_status() {
     assert_eq!(header(&site.get("/jobs/runs?reload=no", &ada).await, "refresh"), "");
     assert_eq!(header(&site.get("/jobs/over", &ada).await, "refresh"), "");
     assert_eq!(status(&site.get("/jobs/none", &ada).await), 404);
-    // The warning about the statistics appears whether or not the job evaluates its model.
+    // The warning about features with almost no variance appears whether or not the job evaluates its model.
     assert!(!runs.contains("Model quality"), "{runs}");
     publish_zero_variance_sum(&site.store, "runs").await;
     let runs = site.get("/jobs/runs", &ada).await;

@@ -132,7 +132,7 @@ fn attribution_counts_are_not_clamped_with_many_agencies() {
     let attribution_plan = plan.for_operation(Operation::Attribution).unwrap();
     assert!(
         attribution_plan.clamp() as f64 > 100_000.0 * attribution_plan.scale(),
-        "{} of {}",
+        "the clamp {} is too small for 100,000 records at scale {}",
         attribution_plan.clamp(),
         attribution_plan.scale()
     );

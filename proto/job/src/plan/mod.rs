@@ -129,7 +129,8 @@ impl Plan {
         self.personal.as_ref().map_or_else(Vec::new, Personal::names)
     }
 
-    /// Returns the plan of the main operation (training or query), which also holds the job-wide values.
+    /// Returns the plan of the main operation (training or query). Settings that all operations share, such as the
+    /// manifest version, can be read from it too.
     #[must_use]
     pub fn main(&self) -> &OperationPlan {
         &self.main

@@ -105,7 +105,8 @@ pub struct StudyReply {
 pub struct Dataset {
     /// Its registered name.
     pub name: DatasetName,
-    /// The public record count that the agency declares for the dataset. It is constant, and at least 1.
+    /// The public record count that the agency declares for the dataset. It is at least 1, and changes only when the
+    /// agency declares a new count, not when rows are added or removed.
     pub declared_records: u64,
     /// The hash of the dataset card, or `None` if there is no card or the node's software predates dataset cards.
     pub card: Option<[u8; 32]>,

@@ -3,7 +3,8 @@
 use super::bounds::Moments;
 use crate::profile::columns::Column;
 
-/// A column leaks the target if it eliminates at least this fraction of the errors of predicting the majority class.
+/// A column leaks the target if it eliminates at least this fraction of the errors made by always predicting the
+/// majority class.
 const EXPLAINED_SHARE: f64 = 0.98;
 
 /// Minimum number of rows in a class, or outside the majority class, for evidence of leakage.

@@ -38,7 +38,8 @@ impl Traffic {
     pub(super) fn estimate(shape: &Shape) -> Self {
         let t = shape.thresholds;
         let cohort = u64::from(shape.cohort);
-        // Number of a node's peers in the cohort. This is an average if the cohort is a subset of the roster.
+        // `peers` is the number of a node's peers in the cohort. It is an average if the cohort is a subset of the
+        // roster.
         let others = u64::from(t.n - 1).max(1);
         let peers = (u64::from(t.degree) * (cohort - 1)).div_ceil(others);
         // In a complete graph, a node also keeps one share of its own seeds.
@@ -49,10 +50,10 @@ impl Traffic {
         let chunks = u64::from(shape.dim).div_ceil(CHUNK_LANES as u64);
         let packed = shape.bits.packed_bytes(shape.dim as usize) as u64;
         let vector = packed + chunks * (header + hash + 8);
-        // The locals below are sizes of messages and their parts: `manifest` is a `SurvivorManifest`, `quorum` a
-        // `SurvivorQc` and `certificate` a `ResultQc`. A list entry of 66, 34 or 18 bytes is a 2-byte node index with a
-        // signature, a seed share or an authentication tag. The 92 bytes in a parcel are an encrypted pair of shares
-        // with its nonce and tag (`SEALED_SHARES`).
+        // The locals below are sizes of messages and their parts: `attestation` is a `ResultAck`, `manifest` a
+        // `SurvivorManifest`, `quorum` a `SurvivorQc` and `certificate` a `ResultQc`. A list entry of 66, 34 or 18
+        // bytes is a 2-byte node index with a signature, a seed share or an authentication tag. The 92 bytes in a
+        // parcel are an encrypted pair of shares with its nonce and tag (`SEALED_SHARES`).
         let parcel = 2 + 2 + 1 + 16 + 92 + 2 * hash;
         let commit = signed_envelope
             + 2 * hash

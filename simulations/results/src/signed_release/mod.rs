@@ -1,7 +1,7 @@
 //! `simulate verify` for a signed release, which is checked offline.
 //!
-//! Every finding is reported on its own line. `key.rs` establishes who signed the release. `proof.rs` verifies its
-//! lineage, which needs the job's evidence.
+//! Every finding (a defect of the release) is reported on its own line. `key.rs` establishes who signed the release.
+//! `proof.rs` verifies its lineage, which needs the job's evidence.
 
 mod key;
 mod proof;

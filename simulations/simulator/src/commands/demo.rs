@@ -39,7 +39,8 @@ pub fn run(args: &DemoArgs) -> Result<()> {
     check_folder(out)?;
     let cache = Cache::locate()?;
     let data = cache.path().join("data").join(tributary_flights::FOLDER);
-    // The cancellation check does nothing, because Ctrl-C ends this process and pip at once.
+    // The last argument is a cancellation check. It always returns `Ok`, because Ctrl-C ends this process and pip at
+    // once.
     tributary_flights::prepare(&cache, &data, || Ok(()))?;
 
     fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;

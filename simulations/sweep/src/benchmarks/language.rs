@@ -47,7 +47,7 @@ pub struct Options {
     /// Number of seeds for each kind of run.
     #[arg(long, value_name = "N", default_value_t = 3)]
     pub seeds: u32,
-    /// Run only these kinds of run, separated by commas.
+    /// Limit the benchmark to these kinds of run, separated by commas.
     #[arg(long, value_name = "KIND,..", value_delimiter = ',', value_parser = KINDS)]
     pub only: Vec<String>,
     /// Run a smoke test with a tiny model and two rounds.

@@ -1,7 +1,7 @@
 //! A cache of parsed tokenizers for reading many tables. Parsing takes longer than tokenizing a small table.
 //!
-//! A cached tokenizer never sees any text, because every table is read with its own copy of the tokenizer. A node reads
-//! one table per job and does not use the cache.
+//! Every table is read with its own clone of the cached tokenizer, so the cache retains none of a table's text. A node
+//! reads one table per job and does not use the cache.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};

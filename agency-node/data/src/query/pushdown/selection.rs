@@ -17,7 +17,8 @@ use crate::source::Row;
 /// Maximum total size of all value lists in bytes.
 const MAX_LIST_BYTES: usize = 1 << 20;
 
-/// Returns a selection of all rows that may contribute to any of the query's sums. `reader` must have no row filter.
+/// Returns a selection of all rows that may contribute to any of the query's sums. `reader` must be built from the
+/// dataset's mapping without the mapping's row filter.
 pub(super) fn for_query(
     database: &mut dyn Database,
     reader: Reader<'_>,

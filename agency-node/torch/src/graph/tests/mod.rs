@@ -107,8 +107,9 @@ fn invalid_embedding_index_contributes_exact_zeros() {
         { "op": "reduce", "x": 1, "f": "mean", "dims": [1] },
         { "op": "reshape", "x": 2, "to": [1, 2] },
     ]);
-    // Each case has an input declaration, one valid row, and values that are each invalid. An `index` input is scaled
-    // to `[0, 1]`, so with a count of 5 its valid values are multiples of 0.25.
+    // Each case has an input declaration, one valid row, and values that are each invalid. The token -1 is padding, and
+    // therefore valid. An `index` input is scaled to `[0, 1]`, so with a count of 5 its valid values are multiples of
+    // 0.25.
     for (input, good, bad) in [
         (json!({ "shape": [1, 3], "kind": "token" }), [0.0, 4.0, -1.0], [5.0, 0.5, -2.0, f32::NAN]),
         (

@@ -11,7 +11,8 @@ pub enum LabelKind {
     Weighted(f64),
     /// A standardised number. The loss is the squared error divided by 8.
     Number,
-    /// A count, with an offset: the log of the expected count at the mean rate.
+    /// A count with Poisson loss. The label's second value is the offset, which is the log of the record's expected
+    /// count at the mean rate.
     Count,
 }
 

@@ -37,7 +37,7 @@ impl Server {
     /// Parses `postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE`.
     ///
     /// # Errors
-    /// With a message if the address is invalid.
+    /// Returns a message for the user if the address is invalid.
     pub fn parse(address: &str) -> Result<Self, String> {
         let urls = one_url_per_host(address).ok_or(ADDRESS_FORMAT)?;
         let url = urls.first().ok_or(ADDRESS_FORMAT)?;

@@ -60,8 +60,8 @@ fn each_kind_and_cohort_has_a_hash_of_its_own_and_nodes_recognise_it() {
         assert!(!hashes.contains(&attempt.params_hash), "{kind:?}");
         hashes.push(attempt.params_hash);
     }
-    // The parameter hash of an attempt whose noise is calibrated for ten agencies is not accepted for a cohort of
-    // nine.
+    // The parameter hash of an attempt whose noise is calibrated for ten agencies is not accepted for a cohort of nine,
+    // so the plan falls back to the tolerant attempt.
     let announced = plan.announced_attempt(plan.main(), hashes[0], 9).unwrap();
     assert_eq!(announced.params_hash, hashes[2]);
 }
