@@ -82,7 +82,7 @@ fn query_awaiting_approval_does_not_block_others() {
     assert_eq!(
         aggregator.status(&first)["state"],
         "training",
-        "the first query must still await approval, which the state `training` includes"
+        "the first query must still await approval (its state is `training` while it waits)"
     );
     approve("query-first");
     aggregator.wait_until_done(&first);
@@ -99,15 +99,16 @@ fn a_dataset_can_be_registered_while_a_job_runs() {
     isle.add_dataset("more", &tributary_tests::table::table(9, 200), &[]);
     assert_eq!(isle.budget("more")["spent"], 0.0);
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
-    let has_rejoined = |s: &Value| {
+    let includes_isle = |s: &Value| {
         let survivors = s["survivors_last"].as_array().unwrap();
         survivors.iter().any(|name| name == "isle") && s["round"].as_u64() > Some(round + 3)
     };
-    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, has_rejoined);
+    federation.aggregator.wait_until(&job, "continuing with isle", SHORT_TIMEOUT, includes_isle);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     let isle = federation.node("isle");
     isle.settled_budget("toy");
-    // Only one process wrote the budget ledger at a time: it is intact, and no attempt was charged twice.
+    // The daemon and `dataset add` took turns writing the budget ledger: the ledger is intact, and no attempt was
+    // charged twice.
     let charges = isle.charges();
     let distinct: std::collections::BTreeSet<_> = charges.iter().collect();
     assert_eq!(distinct.len(), charges.len());

@@ -2,9 +2,9 @@
 //! bit-identical vector.
 //!
 //! A round is repeated if the aggregator or an agency fails. Two different vectors from one agency would give two sums
-//! whose difference no noise hides. All randomness of such a round is therefore derived from this node's signing key,
-//! the job and the round's initial state. The vector's digest is stored in the budget ledger, which rejects a different
-//! digest in the same round.
+//! whose difference reveals information about that agency's data, with no noise to hide it. All randomness of such a
+//! round is therefore derived from this node's signing key, the job and the round's initial state. The vector's digest
+//! is stored in the budget ledger, which rejects a different digest in the same round.
 
 use tributary_dp::SecretRng;
 use tributary_job::JobHash;

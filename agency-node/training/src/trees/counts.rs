@@ -14,8 +14,8 @@ use crate::survival::times::SurvivalTimes;
 /// Sums clipped counts over privacy units. The result starts with one count per outcome. The counts of each column
 /// follow: a numeric column has one count per group of adjacent bins and one for missing values, and a categorical
 /// column has one count per combination of bin and outcome. Last come the count, sum and sum of squares of a numeric
-/// label, or, for a survival label, the numbers of records last observed at each interval boundary and of events in
-/// each interval.
+/// label, or, for a survival label, the number of records last observed at each interval boundary (a record between two
+/// boundaries is split between them) and the number of events in each interval.
 ///
 /// In classification, the outcomes are the classes. A record with a numeric or survival label divides its weight
 /// between a low and a high outcome. Records without a valid label are skipped.

@@ -10,8 +10,8 @@ use super::{Coordinator, Stage};
 use crate::event::{DurableUpdate, Effect, Now};
 use crate::record::KIND_EPOCH;
 
-/// Maximum number of epochs that restart because a node left during the key agreement. A retry is worthwhile, since a
-/// node without keys misses the whole job, but a node that leaves repeatedly must not block the others.
+/// The last epoch in which the key agreement restarts if a node leaves during it. A retry is worthwhile, since a node
+/// without keys misses the whole job, but a node that leaves repeatedly must not block the others.
 const MAX_EPOCH_RESTARTS: u32 = 3;
 
 impl Coordinator {
@@ -94,8 +94,8 @@ impl Coordinator {
     }
 
     /// Handles a node that preempts this job in favour of a job with higher priority just as the key agreement starts.
-    /// This is not a fault, and the job returns to the offer stage. After [`MAX_EPOCH_RESTARTS`] restarts, the node
-    /// counts as having left, so that it cannot use up the job's epochs.
+    /// This is not a fault, and the job returns to the offer stage. After epoch [`MAX_EPOCH_RESTARTS`], the node counts
+    /// as having left, so that it cannot use up the job's epochs.
     pub(super) fn on_busy_in_keying(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if matches!(self.stage, Stage::Keying { .. }) && self.epoch <= MAX_EPOCH_RESTARTS {
             self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };

@@ -15,8 +15,8 @@ use crate::profile::columns::{Column, MAX_COUNTED_PERSONS, Value};
 /// limit takes effect in small tables.
 const MIN_PERSONS: u64 = 3;
 
-/// Upper limit of `Threshold::min_persons` for a job without differential privacy, where a model can learn from rarer
-/// values.
+/// Upper limit of `Threshold::min_persons` for a job without differential privacy. The limit is low because, without
+/// noise, a model can learn from rarer values.
 const MAX_PERSONS_WITHOUT_NOISE: u64 = 5;
 
 /// Maximum number of values listed for one column.

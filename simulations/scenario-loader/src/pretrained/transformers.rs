@@ -1,4 +1,4 @@
-//! Pins a base model (records its file hashes and architecture in the job) that only the transformers trainer can run.
+//! Pins a base model for the transformers trainer, by recording the model's file hashes and architecture in the job.
 //! That trainer derives the architecture from `config.json`.
 
 use std::cell::OnceCell;

@@ -5,9 +5,9 @@ use tributary_federation::error::SimulationError;
 
 use super::PrivacyInputs;
 
-/// Epsilons of a sweep.
+/// The table's target epsilons.
 const EPSILONS: [f64; 5] = [0.5, 1.0, 2.0, 4.0, 8.0];
-/// Rounds of a sweep if none are given.
+/// The table's round counts if `--rounds` is not given.
 const ROUNDS: [u32; 3] = [100, 300, 1000];
 
 /// A sweep over epsilon and rounds.

@@ -40,7 +40,7 @@ pub(super) fn check(file: &[u8]) -> Result<(), String> {
 /// The length in bytes of the longest expansion of a single character under Unicode normalisation (that of U+FDFA).
 const MAX_UNICODE_REPLACEMENT_BYTES: f64 = 33.0;
 
-/// Returns the maximum factor by which a tokenizer component, including nested ones, can lengthen a text. For a
+/// Estimates the maximum factor by which a tokenizer component, including nested ones, can lengthen a text. For a
 /// SentencePiece table (`Precompiled`), the factor is not a true maximum: it counts only growth beyond that of Unicode
 /// normalisation, as the length of the table's longest replacement divided by `MAX_UNICODE_REPLACEMENT_BYTES`.
 fn growth(part: &Value) -> f64 {
