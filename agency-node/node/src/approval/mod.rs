@@ -1,4 +1,5 @@
-//! What data stewards need to approve a job or study: summaries, signing keys and the operator's hook.
+//! What data stewards need to approve a job or study: summaries, signing keys and the hook that notifies them of a
+//! request.
 
 pub(crate) mod briefs;
 pub(crate) mod hook;

@@ -106,7 +106,7 @@ impl TrainingMethod {
 pub struct Cell {
     /// The unique name, which is also used for the cell's result files.
     pub name: String,
-    /// The mode or algorithm, followed by the varied settings other than epsilon.
+    /// The privacy mode or the algorithm, followed by the varied settings other than epsilon.
     pub label: String,
     pub method: TrainingMethod,
     pub job: JobSpec,

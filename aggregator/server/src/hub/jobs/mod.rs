@@ -21,7 +21,7 @@ use crate::runner::messages::{Command, Context, Exit, Link, Report, StartMode, V
 pub(super) struct RunningJob {
     pub(super) id: String,
     pub(super) spec: JobSpec,
-    /// Estimated memory in bytes, if admission needed an estimate.
+    /// The job's estimated memory use in bytes, if the hub needed an estimate to decide whether the job may start.
     pub(super) memory_estimate: Option<u64>,
     /// The task's command channel. It is unbounded so that the hub never waits for a job. Flow control limits the
     /// queued frames of each session, and at most one tick is queued.

@@ -123,8 +123,8 @@ fn limit_converts_back_to_its_epsilon_and_can_only_be_tightened() {
     }
 }
 
-/// Amounts spent in two accounts remain upper bounds when they are read as amounts of the single `GaussianLimit` that
-/// `covering` returns.
+/// An amount (in `mu^2`) spent in either of two accounts still bounds the privacy loss under the joint `GaussianLimit`
+/// that `covering` returns.
 #[test]
 fn covering_limit_dominates_both_privacy_profiles() {
     let new = |epsilon, delta| GaussianLimit::new(epsilon, delta).unwrap();

@@ -26,8 +26,9 @@ const MAX_POOLED_STEP: f64 = 0.3;
 /// [`Newton::information_share`].
 const MAX_CLIPPING_BIAS: f64 = 1.5;
 
-/// Where noise dominates the score, the information's share of a pooled round shrinks, but not below this share, and
-/// only while the noise of the pooled whitened information stays below [`MAX_INFORMATION_NOISE`].
+/// The smallest share of a pooled round's squared sensitivity that goes to the information matrix. Where noise
+/// dominates the score, the share is lowered towards this value, as long as the noise of the pooled whitened
+/// information stays below [`MAX_INFORMATION_NOISE`].
 const MIN_INFORMATION_SHARE: f64 = 0.12;
 
 /// The largest accepted standard deviation of the noise in the whitened information matrix, assuming that all
@@ -181,9 +182,9 @@ impl Newton {
         let size = self.size();
         let is_unbounded = matches!(self.family, Family::Linear | Family::Poisson);
         let spread = if is_unbounded { 2.0 * self.dispersion.sqrt() } else { 0.0 };
-        let single_event =
+        let event_score =
             if self.family == Family::Linear { 0.0 } else { 1.0 / self.variance.sqrt() };
-        let typical_norm = size.sqrt() * (spread + single_event).max(self.dispersion.sqrt());
+        let typical_norm = size.sqrt() * (spread + event_score).max(self.dispersion.sqrt());
         // A clip norm up to the value computed here costs little: it widens the confidence intervals by at most about 4
         // %, and the standard deviation of the noise in the whitened meat is at most 3 % of the dispersion, which is
         // the expected size of its diagonal entries.
