@@ -70,7 +70,7 @@ pub(crate) fn print_accounts(ledger: &BudgetLedger) {
     for (name, account) in ledger.accounts() {
         let status = account.status();
         println!(
-            "{name}: epsilon {:.3} spent, {:.3} with reservations, limit {} (delta {:e}, unit: one \
+            "{name}: epsilon {:.3} spent, {:.3} with reservations, of {} (delta {:e}, unit: one \
              {}, add/remove adjacency; {} open jobs)",
             status.spent,
             status.committed,
