@@ -1,9 +1,9 @@
 //! The rounds of Newton's method for generalised linear and piecewise exponential models.
 //!
-//! A row has standardised terms `u` (followed by the indicators of the baseline), a weight `w`, a residual `r` and a
-//! variance `v`. With the whitening matrix `W`, a unit's score is `g = Σ w r W u` and its information is
-//! `Σ w v (W u)(W u)'`, both summed over its rows before any clipping. Its meat, the middle factor of the sandwich
-//! covariance, is `g g'`. A unit is a record or a person.
+//! A row has standardised terms `u` (followed by a 1 if the model has an intercept or, in a Cox model, by one indicator
+//! per interval of the baseline hazard), a weight `w`, a residual `r` and a variance `v`. With the whitening matrix
+//! `W`, a unit's score is `g = Σ w r W u` and its information is `Σ w v (W u)(W u)'`, both summed over its rows before
+//! any clipping. Its meat, the middle factor of the sandwich covariance, is `g g'`. A unit is a record or a person.
 
 use super::baseline::Baseline;
 use super::design::{Design, Observation, Standardisation};
@@ -45,8 +45,8 @@ pub(super) enum MatrixKind {
     Meat,
 }
 
-/// Scale factors for the parts of a round's vector. Each factor times its part's clip norm is the square root of that
-/// part's share of the squared sensitivity, and the shares sum to 1.
+/// Scale factors for the parts of a round's vector. In a round with noise, each factor times its part's clip norm is
+/// the square root of that part's share of the squared sensitivity, and the shares sum to 1.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Factors {
     pub score: f64,
@@ -57,7 +57,8 @@ pub(super) struct Factors {
 /// How a unit's contribution is bounded.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Bounds {
-    /// The norm of the score and the trace of the information are clipped.
+    /// The score's norm is clipped to `score`, and the information's trace to `trace`. `dispersion` is the current
+    /// estimate of the dispersion, to which [`DISPERSION_CLIP`] is relative.
     Clipped { score: f64, trace: f64, dispersion: f64 },
     /// Nothing is clipped. A unit whose trace exceeds `max_trace` contributes only to the overflow count, so that the
     /// sum stays in range.
@@ -68,7 +69,7 @@ pub(super) enum Bounds {
 #[derive(Debug, Clone)]
 pub(super) struct Point {
     pub standardisation: Standardisation,
-    /// The coefficients of the terms, then those of the baseline.
+    /// The coefficients of the terms, followed by the intercept (if any) or by each interval's log baseline hazard.
     pub parameters: Vec<f64>,
     /// `W`, lower triangular.
     pub whitening: Matrix,

@@ -138,7 +138,8 @@ mod tests {
                 .unwrap();
         assert!(noisy.misses.unwrap().absolute.high > misses.absolute.high);
         assert!(Quality::from_sum(&sum, &SOURCE).unwrap().misses.is_some());
-        // No ratio is reported when its denominator is indistinguishable from zero.
+        // `explained` is absent if the baseline loss is indistinguishable from zero (first case), or is unknown because
+        // a count model with exposures was evaluated with noise (second case).
         let hidden = [
             SumProperties { sigma: 900.0, ..SOURCE },
             SumProperties {

@@ -85,9 +85,10 @@ pub struct DatasetUse {
 }
 
 impl Lineage {
-    /// Builds a job's lineage from its certified rounds with their survivors, the source statements (oldest first) and
-    /// the withdrawal dates by agency. `model_rounds` is the result of [`Self::contributing_rounds`], and `predecessor` is the
-    /// lineage of the job that this one continues.
+    /// Builds a job's lineage from its certified rounds with their survivors, the source statements (the agencies'
+    /// signed declarations of dataset and approval, oldest first) and the withdrawal dates by agency. `model_rounds` is
+    /// the result of [`Self::contributing_rounds`], and `predecessor` is the lineage of the job that this one
+    /// continues.
     ///
     /// # Errors
     /// If a source statement was not signed for this job by one of its agencies, or `predecessor` does not match

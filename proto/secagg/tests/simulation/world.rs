@@ -243,8 +243,8 @@ impl World {
         if !chance(&mut self.rng, self.plan.faults.breaks) {
             return true;
         }
-        // In 2000 of 10,000 cases the break is a network partition, which also disconnects a random subset of the other
-        // nodes.
+        // With probability 20 % (2,000 in 10,000), the break is a network partition, which also disconnects a random
+        // subset of the other nodes.
         let is_partition = chance(&mut self.rng, 2000);
         let partition_mask = self.rng.next_u64();
         for other in 0..self.plan.thresholds.n {

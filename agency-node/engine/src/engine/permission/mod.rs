@@ -185,8 +185,9 @@ impl Engine {
         })
     }
 
-    /// Moves the sources of retired datasets into `retired_datasets`, out of reach of new jobs, and restores those that
-    /// are no longer retired. A source is not moved while a job in progress uses it. Returns whether anything moved.
+    /// Moves the sources of the datasets named in `retired`, which no new job may use, into `retired_datasets`, and
+    /// restores those that are no longer retired. A source is not moved while a job in progress uses it. Returns
+    /// whether anything moved.
     pub fn sync_retired_datasets(
         &mut self,
         retired: &BTreeSet<String>,

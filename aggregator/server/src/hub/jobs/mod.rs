@@ -163,8 +163,8 @@ impl Hub {
         }
     }
 
-    /// Returns each training job's identifier and reservations at its agencies. A job that is set aside after a failure
-    /// keeps its reservations.
+    /// Returns each training job's identifier and claim: the agencies at which it holds reservations or waits for them.
+    /// A job that is set aside after a failure keeps its reservations.
     fn claims(&self) -> Vec<(String, Arc<Claim>)> {
         let running = self.jobs.iter().filter_map(|job| Some((job.id.clone(), job.view().claim?)));
         let mut claims: Vec<_> = running.collect();
