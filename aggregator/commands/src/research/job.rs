@@ -33,8 +33,8 @@ pub enum JobCommand {
         #[command(flatten)]
         options: Box<JobOptions>,
         /// Write the job for this study (its hash, or a prefix of it), within its agencies, columns and remaining
-        /// epsilon. By default the job names no study but keeps within the epsilon of your newest open study that
-        /// allows training on the dataset; `--study none` ignores your studies.
+        /// epsilon. By default the job names no study but keeps within the epsilon limit of your newest study that has
+        /// not ended and allows training on the dataset; `--study none` ignores your studies.
         #[arg(long)]
         study: Option<String>,
         /// Write the job for this project and its agencies; `--project none` selects no project. If exactly one of your

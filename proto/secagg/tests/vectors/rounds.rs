@@ -20,7 +20,7 @@ use super::{view, view_fields, words};
 const MAX_ATTEMPTS: u16 = 4;
 
 /// A test case. `thresholds` and `coin` determine the communication graph, and a vector has `length` lanes of `bits`
-/// bits. `lost` is the node that drops out, and the first kind of message that it fails to send.
+/// bits. `lost` holds the index of the node that drops out and the first kind of message that it fails to send.
 struct Case {
     thresholds: Thresholds,
     coin: Digest,

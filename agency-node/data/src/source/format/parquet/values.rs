@@ -377,7 +377,7 @@ fn put_bytes(bytes: &[u8], kind: Kind, cell: usize, row: &mut Row) {
     }
 }
 
-/// A number in two's complement, most significant byte first.
+/// Decodes a big-endian two's complement integer of 1 to 16 bytes.
 fn decode_signed(bytes: &[u8]) -> Option<i128> {
     let first = *bytes.first()?;
     let start = if first & 0x80 == 0 { 0i128 } else { -1 };
