@@ -68,7 +68,10 @@ pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
     if let Some(other) =
         entries.find(|entry| OUTPUT_ENTRIES.iter().all(|name| entry.file_name() != *name))
     {
-        bail!("{} is not from an earlier chaos run: choose another folder with --out", other.path().display());
+        bail!(
+            "{} is not from an earlier chaos run: choose another folder with --out",
+            other.path().display()
+        );
     }
     files::remove_folder(&out)?;
     files::make_folder(&out)?;

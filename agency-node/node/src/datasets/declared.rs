@@ -40,10 +40,10 @@ const ROW_COUNTS_FILE: &str = "rows.json";
 pub fn excess_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
     (rows > declared).then(|| {
         format!(
-            "the table has {rows} rows, and {declared} are declared. Jobs are sized for the declared number: in query answers, \
-             counts may be clipped, which also makes sums and means wrong. Training may leave rows out or take \
-             steps that are too large. Declare more, with room for growth: `agency-node dataset declare {dataset} \
-             --declared-records N`"
+            "the table has {rows} rows, and {declared} are declared. Jobs are sized for the declared number: in query \
+             answers, counts may be clipped, which also makes sums and means wrong. Training may leave rows out or \
+             take steps that are too large. Declare more, with room for growth: `agency-node dataset declare \
+             {dataset} --declared-records N`"
         )
     })
 }

@@ -84,9 +84,9 @@ fn parse_job_reference(model_or_job: &str) -> anyhow::Result<LineageSubject> {
         return Ok(LineageSubject::JobHash(hash));
     }
     let job = JobName::parse("job", model_or_job.to_owned());
-    Ok(LineageSubject::Job(
-        job.with_context(|| format!("{model_or_job} is neither a file nor a job's identifier or hash"))?,
-    ))
+    Ok(LineageSubject::Job(job.with_context(|| {
+        format!("{model_or_job} is neither a file nor a job's identifier or hash")
+    })?))
 }
 
 /// Reads the job hash from a model file's metadata.

@@ -15,7 +15,8 @@ impl Encoder {
                 lora.validate(self.layers)?;
             }
             (None, None) if !self.kind.is_bert() || self.origin.is_some() => {
-                let problem = "is missing: an encoder without a base model must use the BERT architecture and omit model.origin";
+                let problem = "is missing: an encoder without a base model must use the BERT architecture and omit \
+                    model.origin";
                 return Err(SpecError::new("model.base", problem));
             }
             (None, None) => {}
