@@ -108,7 +108,7 @@ mod tests {
         let text = requirements(&OPACUS);
         let torch = text.lines().find_map(|line| line.strip_prefix("torch==")).unwrap();
         let pinned = include_str!("../setup/packages.rs");
-        assert!(pinned.contains(&format!("/// PyTorch {torch}:")), "{torch}");
+        assert!(pinned.contains(&format!("PyTorch {torch} wheel")), "{torch}");
     }
 
     #[test]

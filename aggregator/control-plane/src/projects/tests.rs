@@ -96,7 +96,10 @@ async fn access_follows_membership_and_a_reused_name_inherits_none() {
     }
     let id = submit(&store, &job("cardio"), ADA).await.unwrap();
     assert!(
-        change_members(&store, &[], &[EVE]).await.unwrap_err().contains("not a member of cardio")
+        change_members(&store, &[], &[EVE])
+            .await
+            .unwrap_err()
+            .contains("not on the member list of cardio")
     );
     assert!(change_members(&store, &["nih"], &[]).await.unwrap_err().contains("neither"));
     change_members(&store, &[EVE], &[ADA]).await.unwrap();

@@ -139,7 +139,7 @@ async fn study_brief_is_complete_and_job_brief_names_the_study() {
     let study = find_study(&context, &hash).await;
     let text = render(&study.brief(&context));
     for expected_text in [
-        "person                  researcher/ada",
+        "person                 researcher/ada",
         "research of any kind",
         "commercial  no",
         "no ethics committee approval is cited",
