@@ -21,7 +21,7 @@ use crate::runner::messages::{Command, Context, Exit, Link, Report, StartMode, V
 pub(super) struct RunningJob {
     pub(super) id: String,
     pub(super) spec: JobSpec,
-    /// Estimated memory in bytes, if admission needed an estimate.
+    /// The job's estimated memory use in bytes, if the hub needed an estimate to decide whether the job may start.
     pub(super) memory_estimate: Option<u64>,
     /// The task's command channel. It is unbounded so that the hub never waits for a job. Flow control limits the
     /// queued frames of each session, and at most one tick is queued.
@@ -163,8 +163,8 @@ impl Hub {
         }
     }
 
-    /// Returns each training job's identifier and reservations at its agencies. A job that is set aside after a failure
-    /// keeps its reservations.
+    /// Returns each training job's identifier and claim: the agencies at which it holds reservations or waits for them.
+    /// A job that is set aside after a failure keeps its reservations.
     fn claims(&self) -> Vec<(String, Arc<Claim>)> {
         let running = self.jobs.iter().filter_map(|job| Some((job.id.clone(), job.view().claim?)));
         let mut claims: Vec<_> = running.collect();
