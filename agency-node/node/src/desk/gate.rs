@@ -50,7 +50,7 @@ impl DeskRequest {
         self.steward.as_deref().ok_or_else(no_such_page)
     }
 
-    /// Fails if the policy does not list the signed-in user as a steward of `dataset`. Whoever opens a local desk
+    /// Fails if the policy does not list the signed-in user as a steward of `dataset`. A user who opens a local desk
     /// through its one-time link is the node's operator, and is not restricted.
     pub fn check_dataset(
         &self,
