@@ -27,12 +27,16 @@ impl Folder {
         path.ancestors().find_map(resolve).unwrap_or_else(|| path.clone())
     }
 
+    /// Creates the folder for the objects with this key prefix.
+    pub(super) async fn create(&self, prefix: &str) -> Result<(), Failure> {
+        self.run_blocking(prefix, create_folder_durably).await
+    }
+
+    /// Writes an object into an existing folder.
     pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), Failure> {
         self.run_blocking(key, move |file| {
-            let folder = file.parent().unwrap_or(file);
-            create_folder_durably(folder)?;
             tributary_files::replace(file, &bytes, Some(0o600))?;
-            sync_folder(folder)
+            sync_folder(file.parent().unwrap_or(file))
         })
         .await
     }
@@ -103,4 +107,21 @@ fn create_folder_durably(folder: &Path) -> io::Result<()> {
     create_folder_durably(ancestor)?;
     tributary_files::create_folder(folder).map_err(io::Error::other)?;
     sync_folder(ancestor)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn write_does_not_recreate_an_unmounted_folder() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = Folder(root.path().join("share"));
+        folder.create("state").await.unwrap();
+        folder.put("state/first", vec![1]).await.unwrap();
+
+        fs::rename(&folder.0, root.path().join("unmounted")).unwrap();
+        assert!(folder.put("state/second", vec![2]).await.is_err());
+        assert!(!folder.0.exists());
+    }
 }

@@ -147,12 +147,18 @@ impl Objects {
 
     async fn write(&self, key: &str, bytes: Vec<u8>) -> Result<(), StoreError> {
         let result = match &self.backend {
-            // Check the marker first. Otherwise a write to an unmounted network share would recreate the folders on
-            // the local disk.
-            Backend::Folder(folder) => match self.require_marker().await {
-                Err(StoreError::Objects { cause, problem, .. }) => Err((cause, problem)),
-                _ => folder.put(key, bytes).await,
-            },
+            Backend::Folder(folder) => {
+                // Once the marker is verified, the folder is never created again. Otherwise a write to an unmounted
+                // network share would recreate it on the local disk.
+                if self.marker().is_none() {
+                    folder
+                        .create(&self.prefix)
+                        .await
+                        .map_err(|failure| self.store_error(failure))?;
+                }
+                self.require_marker().await?;
+                folder.put(key, bytes).await
+            }
             Backend::Bucket(bucket) => bucket.put(key, bytes).await,
             Backend::Unusable(why) => Err(refused(why)),
         };
