@@ -44,9 +44,13 @@ impl Authorities {
     /// If files are missing, readable by others or malformed.
     pub fn load(dir: &DataDir) -> anyhow::Result<Self> {
         let (current, _) = CURRENT.load(dir)?.context("the certificate authority is missing")?;
+        // An interrupted retirement can leave a copy of the current authority in the successor's files, with or
+        // without its key.
+        let next_pem = tributary_files::read_text(&dir.path().join(NEXT.certificate));
+        if next_pem.is_ok_and(|pem| pem == current.certificate_pem()) {
+            return Ok(Self { current, next: None });
+        }
         let next = NEXT.load(dir)?.map(|(next, _)| next);
-        // An interrupted retirement can leave a copy of the current authority in the successor's files.
-        let next = next.filter(|next| next.fingerprint() != current.fingerprint());
         Ok(Self { current, next })
     }
 
@@ -207,6 +211,9 @@ mod tests {
         let after_retirement = Authorities::load(&dir).unwrap();
         assert_eq!(after_retirement.serving().fingerprint(), second);
         assert!(after_retirement.next().is_none());
+        // Simulate a crash between the removal of the key and the removal of the certificate.
+        std::fs::remove_file(path("ca-next-key.pem")).unwrap();
+        assert!(Authorities::load(&dir).unwrap().next().is_none());
         assert!(retire(&dir).is_err());
         assert!(!path("ca-next.pem").exists(), "the stale ca-next files were removed");
     }
