@@ -11,9 +11,6 @@ pub struct Lifecycle {
     /// The number of protocol frames that each node sent in the running round.
     sent: Vec<usize>,
     round: Option<u32>,
-    /// Time that the job has spent waiting for crashed agencies, counted in rounds. It counts towards their scheduled
-    /// restart, because the round number does not advance while the job waits.
-    rounds_waited: u32,
 }
 
 #[derive(Debug)]
@@ -22,6 +19,9 @@ struct ScheduledFault {
     from: u32,
     to: Option<u32>,
     stage: Stage,
+    /// Time that the job has spent waiting since this crash, counted in rounds. It counts towards the scheduled restart,
+    /// because the round number does not advance while the job waits.
+    rounds_waited: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,13 +41,13 @@ impl Lifecycle {
                 from: fault.from_round,
                 to: fault.to_round,
                 stage: Stage::Pending,
+                rounds_waited: 0,
             })
         };
         Self {
             faults: faults.iter().filter_map(scheduled).collect(),
             sent: vec![0; agencies.len()],
             round: None,
-            rounds_waited: 0,
         }
     }
 
@@ -83,14 +83,16 @@ impl Lifecycle {
 
     /// Counts one round's time spent waiting for crashed agencies.
     pub fn wait(&mut self) {
-        self.rounds_waited += 1;
+        for fault in self.faults.iter_mut().filter(|fault| fault.stage == Stage::Down) {
+            fault.rounds_waited += 1;
+        }
     }
 
     /// Returns the nodes that restart now, early enough to be invited to their fault's `to_round`.
     pub fn restarting_nodes(&mut self, round: u32) -> Vec<usize> {
         let mut nodes = Vec::new();
         for fault in &mut self.faults {
-            let due = fault.to.is_some_and(|to| round + self.rounds_waited + 1 >= to);
+            let due = fault.to.is_some_and(|to| round + fault.rounds_waited + 1 >= to);
             if fault.stage == Stage::Down && due {
                 fault.stage = Stage::Recovered;
                 nodes.push(fault.node);
@@ -112,6 +114,25 @@ impl Lifecycle {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn waiting_during_one_outage_does_not_shorten_the_next() {
+        let fault = |from_round, to_round| Fault {
+            agency: "a".into(),
+            from_round,
+            to_round: Some(to_round),
+        };
+        let mut lifecycle = Lifecycle::new(&[fault(1, 3), fault(5, 8)], &["a".to_owned()]);
+        lifecycle.sent(0, 1, true, 1);
+        assert_eq!(lifecycle.crashing_nodes(1, true, |_| true), [0]);
+        lifecycle.wait();
+        assert_eq!(lifecycle.restarting_nodes(1), [0]);
+
+        lifecycle.sent(0, 5, true, 1);
+        assert_eq!(lifecycle.crashing_nodes(5, true, |_| true), [0]);
+        assert!(lifecycle.restarting_nodes(6).is_empty());
+        assert_eq!(lifecycle.restarting_nodes(7), [0]);
+    }
 
     #[test]
     fn node_crashes_after_its_first_frame_and_restarts_on_schedule() {
