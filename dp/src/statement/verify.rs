@@ -181,7 +181,8 @@ fn check_close(field: &str, stated: f64, derived: f64) -> Result<(), DpError> {
 
 fn check_within(field: &str, stated: f64, derived: f64, factor: f64) -> Result<(), DpError> {
     let allowed = TOLERANCE * factor * stated.abs().max(derived.abs());
-    if (stated - derived).abs() <= allowed {
+    // An infinite value would make the tolerance infinite too.
+    if allowed.is_finite() && (stated - derived).abs() <= allowed {
         Ok(())
     } else {
         Err(mismatch(field, &stated, &derived))
@@ -193,5 +194,17 @@ fn mismatch(field: &str, stated: &impl Debug, derived: &impl Debug) -> DpError {
         field: field.to_owned(),
         stated: format!("{stated:?}"),
         derived: format!("{derived:?}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finite_value_does_not_match_an_infinite_one() {
+        assert!(check_close("epsilon", 1.0, 1.0).is_ok());
+        assert!(check_close("epsilon", 1.0, f64::INFINITY).is_err());
+        assert!(check_close("epsilon", f64::INFINITY, 1.0).is_err());
     }
 }
