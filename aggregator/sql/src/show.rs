@@ -172,7 +172,7 @@ pub(crate) fn values(answer: &Answer, row: &[AnswerValue]) -> Vec<Value> {
     for (index, answer_value) in row.iter().enumerate() {
         match answer_value {
             AnswerValue::Group(Label::Text(text)) => values.push(Value::from(text.as_str())),
-            AnswerValue::Group(Label::Truth(truth)) => values.push(Value::from(*truth)),
+            AnswerValue::Group(Label::Boolean(truth)) => values.push(Value::from(*truth)),
             AnswerValue::Group(Label::Number(number)) => values.push(rounded_number(*number, None)),
             AnswerValue::Group(Label::Missing) => values.push(Value::Null),
             AnswerValue::Group(Label::Others) => values.push(Value::from(OTHERS)),
@@ -249,14 +249,14 @@ fn format_exact(value: f64) -> String {
 }
 
 fn is_text(label: &Label) -> bool {
-    matches!(label, Label::Text(_) | Label::Truth(_))
+    matches!(label, Label::Text(_) | Label::Boolean(_))
 }
 
 /// Formats a group's label for display.
 pub fn format_label(label: &Label) -> String {
     match label {
         Label::Text(text) => text.clone(),
-        Label::Truth(truth) => truth.to_string(),
+        Label::Boolean(value) => value.to_string(),
         // A numeric label may be a year or a code, so it gets no thousands separator: 2018, not 2,018.
         Label::Number(number) => rounded_number(*number, None).to_string(),
         Label::Missing => "(missing)".to_owned(),

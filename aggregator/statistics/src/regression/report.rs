@@ -233,7 +233,10 @@ fn warnings(terms: &[Term<'_>], fit: &Fit, outcome: &Outcome) -> Vec<String> {
     for reason in reasons {
         let names: Vec<&str> =
             terms.iter().filter(|term| term.result == Err(reason)).map(|term| term.name).collect();
-        warnings.push(format!("Withheld: {}. In each case {reason}.", names.join(", ")));
+        warnings.push(format!(
+            "Withheld: {}. A term in this list is not reported because {reason}.",
+            names.join(", ")
+        ));
     }
     if fit.has_long_tail {
         warnings.push(

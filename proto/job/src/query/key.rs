@@ -46,7 +46,8 @@ pub enum Label {
     /// A value of a text column, or a formatted date.
     Text(String),
     /// A value of a column that lists `false` and `true`.
-    Truth(bool),
+    #[serde(rename = "truth")]
+    Boolean(bool),
     /// A number, or the beginning of a band.
     Number(f64),
     /// The column's value is missing: SQL's NULL.
@@ -103,7 +104,7 @@ impl Key {
             Self::Values { column } => {
                 let values = columns.get(column).map(Column::values).unwrap_or_default();
                 match values.get(cell) {
-                    Some(text) if Column::is_boolean(values) => Label::Truth(text == "true"),
+                    Some(text) if Column::is_boolean(values) => Label::Boolean(text == "true"),
                     Some(text) => Label::Text(text.clone()),
                     None => Label::Others,
                 }
@@ -161,7 +162,7 @@ mod tests {
         let found = labels(&Key::Values { column: "port".into() });
         assert_eq!(found, [port, Label::Text("LGA".into()), Label::Others, Label::Missing]);
         let found = labels(&Key::Values { column: "late".into() });
-        assert_eq!(found[..2], [Label::Truth(false), Label::Truth(true)]);
+        assert_eq!(found[..2], [Label::Boolean(false), Label::Boolean(true)]);
         let months = Key::Numbers { column: "m".into(), values: vec![0.0, 7.0] };
         assert_eq!(labels(&months)[1..3], [Label::Number(7.0), Label::Others]);
         let cells = [-0.0, 7.0, 8.0].map(|number| months.cell_for_number(number));

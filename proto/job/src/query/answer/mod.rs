@@ -484,7 +484,7 @@ fn compare(a: &Label, b: &Label) -> Ordering {
     match (a, b) {
         (Label::Number(a), Label::Number(b)) => a.total_cmp(b),
         (Label::Text(a), Label::Text(b)) => a.cmp(b),
-        (Label::Truth(a), Label::Truth(b)) => a.cmp(b),
+        (Label::Boolean(a), Label::Boolean(b)) => a.cmp(b),
         _ => Ordering::Equal,
     }
 }

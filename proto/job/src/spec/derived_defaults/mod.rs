@@ -294,7 +294,7 @@ impl JobSpec {
             |(section, _): &(&str, &str)| *section == "training" || privacy.mode.is_private();
         let values: Vec<String> =
             self.open.names().into_iter().filter(is_listed).filter_map(value).collect();
-        let reason = "follow from the model, epsilon and the declared records";
+        let reason = "follow from the model, epsilon and the agencies' record counts";
         (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))
     }
 
