@@ -138,11 +138,11 @@ pub(crate) fn choose_program(merged: &mut Command, matches: &ArgMatches) -> Resu
     let is_on_command_line = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     let first_given_option = |heading: &str| {
         let mut options = merged.get_arguments();
-        let typed = options.find(|option| {
+        let given_option = options.find(|option| {
             option.get_help_heading() == Some(heading)
                 && is_on_command_line(option.get_id().as_str())
         });
-        typed.and_then(Arg::get_long)
+        given_option.and_then(Arg::get_long)
     };
     let needs_no_data = merged.get_arguments().any(|option| option.get_id() == FROM_MEASUREMENT)
         && is_on_command_line(FROM_MEASUREMENT);

@@ -54,8 +54,8 @@ impl Program {
     }
 }
 
-/// The place of one top-level command of a program. The command keeps its name, because the program dispatches on that
-/// name.
+/// The position of a program's top-level command in the command tree of `tributary`. The command keeps its name,
+/// because the program dispatches on that name.
 #[derive(Debug)]
 pub(crate) struct Route {
     pub program: Program,

@@ -61,8 +61,8 @@ fn respell_start(text: &str) -> Option<(&'static str, &str)> {
 
 /// Returns the `tributary` equivalent of every program's top-level command whose name or alias is `word`.
 pub(crate) fn spellings_of(word: &str) -> Vec<&'static str> {
-    let places = SPELLINGS.values().filter_map(|lines| lines.get(word));
-    places.map(String::as_str).collect()
+    let spellings = SPELLINGS.values().filter_map(|lines| lines.get(word));
+    spellings.map(String::as_str).collect()
 }
 
 /// Respells all help texts of a command, of its options and of its subcommands.
@@ -135,6 +135,7 @@ mod tests {
         fn check(command: &mut Command) {
             let help = command.render_long_help().to_string();
             let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
+            // `tributary aggregator ...` is a correct spelling, and must not be mistaken for the program `aggregator`.
             let help = help.replace("tributary aggregator", "tributary");
             for (program, lines) in SPELLINGS.iter() {
                 for word in lines.keys() {

@@ -79,8 +79,8 @@ fn a_small_clip_norm_is_warned_of_in_the_summary_and_on_the_card() {
     assert!(page.contains("Warning: the model is miscalibrated"), "{page}");
     succeed(dir.path(), "verify out");
 
-    // A model card that is edited to hide the miscalibration fails verification. A card without a calibration section
-    // verifies only for manifest versions up to 12.
+    // A model card that is edited to hide the miscalibration fails verification, with exit code 3. A card without a
+    // calibration section verifies only for manifest versions up to 12.
     let path = dir.path().join("out/model-card.json");
     let mut card = read_json(&path);
     fs::remove_file(dir.path().join("out/model-card.md")).unwrap();

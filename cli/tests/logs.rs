@@ -30,9 +30,10 @@ fn run_and_capture_log(protocol: &str, filter: Option<&str>) -> String {
 fn log_filters_of_earlier_releases_still_select_lines() {
     let logs_crash =
         |text: String| text.lines().any(|l| l.contains("INFO") && l.contains("node crashes"));
-    let protocol = "tributary_simulations::federation::protocol=info";
+    // This filter selects the crash message only in runs with `protocol = "full"`.
+    let protocol_filter = "tributary_simulations::federation::protocol=info";
     assert!(logs_crash(run_and_capture_log("sums", Some("tributary_simulations=info"))));
-    assert!(logs_crash(run_and_capture_log("full", Some(protocol))));
-    assert!(!logs_crash(run_and_capture_log("sums", Some(protocol))));
+    assert!(logs_crash(run_and_capture_log("full", Some(protocol_filter))));
+    assert!(!logs_crash(run_and_capture_log("sums", Some(protocol_filter))));
     assert!(!logs_crash(run_and_capture_log("sums", None)));
 }

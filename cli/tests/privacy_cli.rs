@@ -71,6 +71,7 @@ fn the_calculator_answers_in_text_and_json() {
     assert!(answer["epsilon_estimate"].as_f64() < answer["epsilon_bound"].as_f64());
     assert!(answer["lanes"]["bits"].as_u64().unwrap() >= 8);
     let (code, text, _) = run_line("--sampling-rate 0.1 --table --rounds 100");
+    // The table has a row with 100 rounds for each of its five target epsilons.
     assert_eq!((code, text.lines().filter(|l| l.contains(" 100 ")).count()), (0, 5), "{text}");
 }
 
@@ -117,6 +118,7 @@ fn verify_accepts_valid_and_rejects_tampered_statements() {
         forgery(&mut tampered);
         let path = write(dir.path(), &tampered);
         let (code, _, error) = simulate(&["verify", path.to_str().unwrap()]);
+        // Exit code 3 means that verification failed.
         assert_eq!(code, 3, "{i}: {error}");
         assert!(error.contains("NOT VERIFIED"), "{i}: {error}");
     }

@@ -184,6 +184,7 @@ mod tests {
 
     #[test]
     fn summation_error_matches_the_formula() {
+        // With `m = 2^20` terms and unit roundoff `u = 2^-53`, eta is about `2 m^2 u = 2^-12`.
         let eta = summation_error(1 << 20).unwrap();
         assert!(eta > 2.44e-4 && eta < 2.45e-4);
         assert!(summation_error(0).is_err() && summation_error(u64::MAX).is_err());

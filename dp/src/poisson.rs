@@ -96,7 +96,7 @@ mod tests {
         );
     }
 
-    /// A generator that always returns the same word.
+    /// A generator whose `next_u64` always returns the same word, and whose `fill_bytes` writes zeros.
     struct ConstantRng(u64);
 
     impl RngCore for ConstantRng {
@@ -139,6 +139,7 @@ mod tests {
         }
         let (mean, runs) = (sum / f64::from(repeats), f64::from(repeats));
         let variance = sum_of_squares / runs - mean * mean;
+        // The expected size is n q = 60. Each tolerance is five standard errors.
         assert!((mean - 60.0).abs() < 5.0 * (42.0 / runs).sqrt());
         // A fixed batch size would have variance 0, Poisson sampling has n q (1 - q) = 42.
         assert!((variance - 42.0).abs() < 5.0 * 42.0 * (2.0 / runs).sqrt());
@@ -147,6 +148,7 @@ mod tests {
             .iter()
             .map(|c| (f64::from(*c) - expected).powi(2) / (expected * (1.0 - q)))
             .sum();
+        // A chi-square statistic with n = 200 degrees of freedom has mean 200 and variance 400.
         assert!((chi2 - 200.0).abs() < 5.0 * 400.0_f64.sqrt(), "{chi2}");
     }
 }

@@ -61,6 +61,7 @@ impl LossyRelay {
     /// # Panics
     /// If there is no port for it.
     pub fn proxy(rule: ProxyRule) -> Self {
+        // The address is an unused placeholder, because each `CONNECT` request names its own destination.
         Self::start(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), Some(rule))
     }
 

@@ -53,6 +53,7 @@ fn job_waits_for_steward_approval_and_the_audit_log_records_it() {
     expect_words("requests show", &page, &words);
     let page: Value =
         serde_json::from_str(&south.call(&["requests", "show", &hash, "--json"]).ok()).unwrap();
+    // The request states one epsilon for each of four adversaries.
     assert_eq!(page["privacy"]["epsilon"].as_array().map(Vec::len), Some(4));
     expect_words("status", &south.call(&["status"]).ok(), &["waiting for a data steward: toy"]);
 
@@ -156,6 +157,7 @@ fn check_tampering(federation: &Federation) {
     let output = verify(&lines, &["--key", public_key]).ok();
     let head = output.split("head ").nth(1).unwrap().split_whitespace().next().unwrap().to_owned();
     verify(&lines, &[]).ok();
+    // A truncated log is still a valid hash chain, so truncation is detected only with `--head`.
     verify(&lines[..5], &["--key", public_key]).ok();
     verify(&lines[..5], &["--key", public_key, "--head", &head])
         .refused(&["does not contain the head"]);
@@ -187,8 +189,10 @@ fn revoked_approval_stops_the_agency_before_its_next_charge() {
     west.call(&["requests", "revoke", &hash, "--reason", "a person withdrew"]).ok();
     west.process().wait_for_log("has ended: stopped by this node: approval revoked", SHORT_TIMEOUT);
     let charges = west.charges().len();
+    // West stopped before the last of the job's 120 rounds.
     assert!(charges < 120);
-    // The other agencies continue. The job log names the agency that withdrew, but not its reason.
+    // The other agencies continue. The job log contains west's refusal code, but not the reason given for the
+    // revocation ("a person withdrew").
     let excludes_west = |s: &Value| !s["survivors_last"].to_string().contains("west");
     federation.aggregator.wait_until(&job, "without west", SHORT_TIMEOUT, excludes_west);
     federation.aggregator.cancel_after_progress(&job);
@@ -215,7 +219,7 @@ fn roster_with_an_unpinned_agency_is_refused() {
     let all = fs::read_to_string(&peers).unwrap();
     // South pins every key except east's.
     let pinned_lines: Vec<_> = all.lines().filter(|line| !line.starts_with("east")).collect();
-    let east =
+    let east_fingerprint =
         all.lines().find(|line| line.starts_with("east")).unwrap().split(' ').nth(1).unwrap();
     fs::write(&peers, pinned_lines.join("\n")).unwrap();
     federation.node("south").pin(&peers);
@@ -227,14 +231,14 @@ fn roster_with_an_unpinned_agency_is_refused() {
         "the aggregator must learn only the refusal code"
     );
     let south = federation.node("south");
-    expect_words("status", &south.call(&["status"]).ok(), &["policy-roster", "east", east]);
-    south.process().wait_for_log(east, SHORT_TIMEOUT);
+    expect_words("status", &south.call(&["status"]).ok(), &["policy-roster", "east", east_fingerprint]);
+    south.process().wait_for_log(east_fingerprint, SHORT_TIMEOUT);
 
     // The operator verifies east's fingerprint and pins it while the daemon runs. The next job then runs.
     south.call(&["peers", "add", "east", "0000-0000"]).refused(&["not a fingerprint"]);
-    south.call(&["peers", "add", "east", east]).ok();
-    let other = "0000-0000-0000-0000-0000-0000-0000-0000";
-    south.call(&["peers", "add", "east", other]).refused(&["pinned to", "peers remove"]);
+    south.call(&["peers", "add", "east", east_fingerprint]).ok();
+    let other_fingerprint = "0000-0000-0000-0000-0000-0000-0000-0000";
+    south.call(&["peers", "add", "east", other_fingerprint]).refused(&["pinned to", "peers remove"]);
     let job = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&job);
 }

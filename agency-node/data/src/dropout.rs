@@ -83,6 +83,7 @@ mod tests {
             first_factors(&[1.0, 2.0], 0.5, 4, 0.5),
         ] {
             let same = one.iter().zip(&other).filter(|(a, b)| a == b).count();
+            // Independent masks with a rate of 0.5 agree at about half of the 4000 positions.
             assert!((1800..2200).contains(&same), "{same}");
         }
     }

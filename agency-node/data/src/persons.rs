@@ -101,8 +101,8 @@ impl Grouping {
         }
     }
 
-    /// Registers the next row, whose person identifier is `cell`, and returns whether it is kept. That depends only on
-    /// the same person's earlier rows.
+    /// Registers the next row, whose person identifier is `cell`, and returns whether it is kept. The decision depends
+    /// only on the same person's earlier rows.
     pub(crate) fn admit(&mut self, cell: &[u8]) -> bool {
         let next = self.counts.len() as u32;
         let person = *self.indices.entry(PersonKey::new(cell)).or_insert(next);
@@ -215,6 +215,7 @@ mod tests {
     #[test]
     fn window_grouping_keeps_only_the_first_windows_of_a_text() {
         let mut texts = WindowGrouping::default();
+        // Window 0 is one text. Windows 1 to 299 form a second text, which exceeds `MAX_RECORDS_PER_PERSON`.
         for row in 0..300 {
             texts.push(row, row > 1);
         }

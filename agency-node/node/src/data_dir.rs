@@ -384,6 +384,7 @@ mod tests {
         let (_, source) =
             dataset_source(RowCountWatch::new(dir.path(), &row), &row, &[7; 32], Assets::none());
         let spec = tributary_job::JobSpec::from_toml(crate::fixtures::JOB).unwrap();
+        // The row with `NaN` is kept. The rows with an unknown label and with too few cells are skipped.
         assert_eq!((source.load)(&spec.data).unwrap().len(), 2);
         (source.version)().unwrap();
         let mut rng = SecretRng::danger_deterministic([1; 32]);
@@ -401,6 +402,7 @@ mod tests {
         // few cells and is skipped.
         assert_eq!(run_query(&[]).unwrap(), [1, 1, 1, 0]);
         assert_eq!(crate::datasets::declared::recorded_counts(dir.path())["d"], 4);
+        // A hidden column is treated as absent, and its name is matched case-insensitively.
         assert!(run_query(&["X".to_owned()]).unwrap_err().to_string().contains("no column \"x\""));
         std::fs::remove_file(&path).unwrap();
         assert!(run_query(&[]).is_err());

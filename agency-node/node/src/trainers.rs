@@ -1,8 +1,8 @@
 //! Creates a node's trainers, which compute gradients, and describes them to the operator.
 //!
 //! Small models train in this process. Others use a separate executable: the libtorch trainer (the "trainer program")
-//! or the Python transformers trainer. Each such job gets its own process, which ends with the job. This module does
-//! not link libtorch.
+//! or the Python transformers trainer. Each job that uses such an executable gets its own process, which ends with the
+//! job. This module does not link libtorch.
 
 use std::cell::Cell;
 use std::num::NonZeroUsize;
@@ -43,7 +43,8 @@ pub struct Trainers {
 }
 
 impl Trainers {
-    /// Returns the factory that creates each job's trainer. The factory uses a separate thread if loading is slow.
+    /// Returns the factory that creates each job's trainer. The factory loads a model on a separate thread if that
+    /// model is slow to load.
     pub fn factory(self) -> TrainerFactory {
         Box::new(move |model, data, policy| {
             let allowed = policy.allowed_model_types().to_vec();

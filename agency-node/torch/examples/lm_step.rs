@@ -19,7 +19,8 @@ const VOCABULARY_SIZE: usize = 256;
 const CONTEXT: usize = 128;
 const THREADS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(1);
 
-/// Each model's name, layers, embedding width, attention heads, feed-forward width and token windows per batch.
+/// Each model's name (its approximate parameter count), layers, embedding width, attention heads, feed-forward width
+/// and token windows per batch.
 const MODELS: [(&str, u32, u32, u32, u32, usize); 2] =
     [("1m", 5, 128, 4, 344, 64), ("25m", 8, 512, 8, 1376, 16)];
 

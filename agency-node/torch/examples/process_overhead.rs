@@ -30,6 +30,7 @@ fn main() -> Result<(), TrainerError> {
         assets: None,
         timeout: Duration::from_secs(600),
     }));
+    // The model has 28 * 28 = 784 inputs and 10 classes.
     let mut in_process = ImageTrainer::new(&model, 784, 10)?;
     let model = ModelSpec::Cnn(model);
     let mut program = RemoteTrainer::open(process, &model, 784, 10)?;

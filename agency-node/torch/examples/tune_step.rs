@@ -51,6 +51,7 @@ fn measure() -> Result<(), Failure> {
         microbatch: None,
         resolved: Resolved { revision: None, licence: None, network, files },
     };
+    // Each row has one extra token, which is the target of the last position.
     let width = tokens + 1;
     let mut trainer =
         PretrainedTrainer::from_pretrained(&model, width, vocabulary, &Assets::new(&folder))?;

@@ -201,8 +201,8 @@ impl<N: Network> TrainerCore<N> {
         static PROBED_SIZES: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
         let mut probed_sizes = PROBED_SIZES.lock().unwrap_or_else(PoisonError::into_inner);
         let ComputeSettings { device, matmul_kind, .. } = crate::compute::settings();
-        let name = format!("{} {} {device:?} {matmul_kind:?}", self.batching.name, self.microbatch);
-        if let Some(microbatch) = probed_sizes.get(&name) {
+        let cache_key = format!("{} {} {device:?} {matmul_kind:?}", self.batching.name, self.microbatch);
+        if let Some(microbatch) = probed_sizes.get(&cache_key) {
             return Ok(*microbatch);
         }
         // Elements after a tensor's last whole SIMD block are rounded differently, and the probe may miss that. Allow
@@ -222,10 +222,11 @@ impl<N: Network> TrainerCore<N> {
                     probe_independence(&self.network, &parameters, &rows, size)
                 };
                 let probe_result = run_probe().map_err(crate::backend_error)?;
+                // The two fields state that a row's gradient is independent of the other rows and of its position.
                 if probe_result.of_other_rows && probe_result.of_position { size } else { 1 }
             }
         };
-        probed_sizes.insert(name, microbatch);
+        probed_sizes.insert(cache_key, microbatch);
         Ok(microbatch)
     }
 }

@@ -1,7 +1,7 @@
 //! Computes microbatches in parallel.
 //!
-//! libtorch's own threads split every operation and spin between operations. Here each thread instead computes whole
-//! microbatches, in order, and accumulates its own sum.
+//! libtorch's own threads split every operation and busy-wait between operations. Here each thread instead computes
+//! whole microbatches, in order, and accumulates its own sum.
 
 use crate::compute::settings;
 use crate::private::gradient::MIN_UNITS;

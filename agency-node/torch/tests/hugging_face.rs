@@ -165,6 +165,7 @@ fn released_encoder_outputs_match_transformers() {
         (encoder(Some(0.15)), data(33, true), tempfile::tempdir().unwrap());
     let parameters = export_model(folder.path(), ModelSpec::Encoder(model.clone()), &masked);
     let windows = texts(true);
+    // A row has 34 values: 33 token positions and the mask token.
     let mut trainer = MaskedTrainer::new(&model, 34).unwrap();
     let logits = trainer.logits(&parameters, Rows::new(&windows, 34).unwrap()).unwrap();
     let case = json!({ "tokens": tokens(&windows, 34), "logits": logits });
@@ -191,7 +192,7 @@ const SENTENCES: [&str; 4] = [
 
 /// The real all-MiniLM-L6-v2 checkpoint and its tokenizer give the same embeddings here as in Python.
 #[test]
-fn a_sentence_encoder_from_its_package_gives_the_same_embeddings() {
+fn pretrained_sentence_encoder_gives_the_same_embeddings_as_in_python() {
     let Some(python) = python() else { return };
     let Some(folder) = std::env::var_os("TRIBUTARY_MINILM").map(PathBuf::from) else {
         let required = std::env::var_os("TRIBUTARY_REQUIRE_HF").is_some_and(|value| value == "1");

@@ -32,7 +32,7 @@ fn model(side: u32) -> (ModelSpec, usize) {
     (ModelSpec::Cnn(model), (side * side) as usize)
 }
 
-/// Returns noise images with binary labels.
+/// Returns images with arbitrary, deterministic pixels between -1 and 1, and alternating binary labels.
 fn images(count: usize, inputs: usize) -> (Vec<f32>, Vec<f32>) {
     let value = |i: usize| ((i as f32 * 0.618).fract() - 0.5) * 2.0;
     ((0..count * inputs).map(value).collect(), (0..count).map(|i| (i % 2) as f32).collect())
@@ -103,6 +103,7 @@ fn out_of_memory_fails_the_call_and_twice_in_a_row_stops_the_job() {
     let mut sum = |batch| trainer.gradient_sum(&parameters, batch).map_err(|e| e.to_string());
     let error = sum(&huge_batch).unwrap_err();
     assert!(error.contains("memory"), "{error}");
+    // A successful call resets the count of consecutive failures.
     sum(&tiny_batch).unwrap();
     sum(&huge_batch).unwrap_err();
     sum(&huge_batch).unwrap_err();

@@ -187,8 +187,8 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
-    /// Returns the expected number of events per interval for a record with score 0. The result is empty except for
-    /// proportional hazards models.
+    /// Returns the expected number of events per time interval for a record with score 0. The result is empty except
+    /// for proportional hazards models.
     fn baseline_hazards(&self, _parameters: &[f32]) -> Vec<f32> {
         Vec::new()
     }
@@ -196,9 +196,9 @@ pub trait Trainer: Send {
     /// Returns a language model's losses on each window of tokens.
     ///
     /// A window's losses depend, bit for bit, only on that window and the parameters. An encoder's masked positions
-    /// depend only on the window, so that models are comparable. For a model that predicts values of the row itself,
-    /// each row is a window, each value counts as a token, `nats` holds the squared errors, and no token counts as
-    /// correct.
+    /// depend only on the window, so that different models are scored on the same tokens. For a model that predicts
+    /// values of the row itself, each row is a window, each value counts as a token, `nats` holds the squared errors,
+    /// and no token counts as correct.
     ///
     /// # Errors
     /// As [`Trainer::predict`], and [`TrainerError::Unsupported`] if the model has no such losses.

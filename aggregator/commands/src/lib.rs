@@ -33,7 +33,7 @@ pub fn command() -> clap::Command {
 }
 
 /// Runs the subcommand in `matches`, which must have been parsed with the definition from [`command`].
-// This function is neither generic nor async, because every calling crate would then compile all commands again.
+// This function is neither generic nor async, because every calling crate would otherwise compile all commands again.
 pub fn run(matches: &ArgMatches, serve: Serve) -> ExitCode {
     let cli = Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
     tributary_process::exit_on_closed_pipe();

@@ -2,8 +2,8 @@
 //!
 //! A round is first tried as a whole-cohort attempt, whose noise assumes that no agency drops out. If that attempt
 //! fails, the retry is dropout-tolerant, and so are the following rounds until enough consecutive rounds have finished
-//! without a dropout. The required number of rounds doubles with each failure, so a job on an unreliable network loses
-//! few attempts and then runs with noise calibrated for the minimum number of survivors.
+//! without a dropout. The required number of rounds doubles with each failure, so a job on an unreliable network has
+//! only a few failed attempts before it runs mostly with noise calibrated for the minimum number of survivors.
 //!
 //! Where the plan charges privacy budget only once per round, a round whose charged attempt fails is completed as an
 //! empty round, which leaves the model unchanged.

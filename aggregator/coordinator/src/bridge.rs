@@ -82,7 +82,8 @@ impl Bridge {
         Ok(self)
     }
 
-    /// Drops the predecessor's state once a round is certified. A node that lacks a state then gets the newest one.
+    /// Drops the predecessor's state once a round is certified. A node that lacks a state then gets this job's newest
+    /// certified state.
     pub fn drop_start_state(&mut self) {
         self.start = None;
     }

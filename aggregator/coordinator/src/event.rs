@@ -53,12 +53,12 @@ pub struct Capacity {
     /// further uploads are admitted, up to `3 * uploads` in total.
     pub uploads: NonZeroUsize,
     /// More than `uploads` nodes may upload concurrently as long as their vectors total at most this many bytes. This
-    /// saves the round trips that admitting small uploads a few at a time would cost.
+    /// saves the round trips that would be needed to admit small uploads a few at a time.
     pub small_upload_bytes: u64,
 }
 
 impl Capacity {
-    /// Returns the number of concurrent uploads for vectors of this size.
+    /// Returns the number of concurrent uploads that are allowed if each vector has `bytes` bytes.
     pub fn concurrent_uploads(&self, bytes: u64) -> NonZeroUsize {
         let fitting_uploads =
             usize::try_from(self.small_upload_bytes / bytes.max(1)).unwrap_or(usize::MAX);

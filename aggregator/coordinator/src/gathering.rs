@@ -208,7 +208,8 @@ mod tests {
         assert!(continuing_job(4).outdated().is_empty());
     }
 
-    /// Older software also evaluates fairness, but computes attributions with different formulas.
+    /// Version 7 is the minimum for a job that compares groups. Version 8, whose attribution accounts for clipping, is
+    /// chosen if all agencies support it.
     #[test]
     fn fairness_job_requires_manifest_version_7() {
         let mut spec = JobSpec::from_toml(JOB).unwrap();
@@ -229,8 +230,9 @@ mod tests {
         spec
     }
 
-    /// This job has no statistics round, so it runs even if an agency's software lacks lane headroom, but its
-    /// evaluation metrics may be wrong; reports flag the results that may be affected.
+    /// Lane headroom needs manifest version 9. This job has no statistics round, so it runs even if an agency's
+    /// software lacks lane headroom, but its evaluation metrics may be wrong; reports flag the results that may be
+    /// affected.
     #[test]
     fn headroom_version_is_chosen_only_for_large_record_counts() {
         let text = JOB.replace("kind = \"numeric\"", "kind = \"numeric\"\nscaling = \"unit\"");

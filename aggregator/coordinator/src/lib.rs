@@ -1,9 +1,9 @@
 //! The coordinator of a job: a state machine that selects the participants and runs the rounds.
 //!
-//! It performs no IO: `handle(now, event) -> effects`. It has no socket, clock, file or random source, so the daemon
-//! and the simulator drive the same code. The caller that performs the IO (the driver) must complete each effect before
-//! the next, so that state is persisted before any message that depends on it is sent. [`bridge`] converts effects to
-//! frames and frames to events.
+//! It performs no IO: `handle(now, event)` returns the effects for the caller to perform. It has no socket, clock, file
+//! or random source, so the daemon and the simulator drive the same code. The caller that performs the IO (the driver)
+//! must complete each effect before the next, so that state is persisted before any message that depends on it is sent.
+//! [`bridge`] converts effects to frames and frames to events.
 
 pub mod attempts;
 pub mod bridge;

@@ -139,6 +139,7 @@ mod tests {
             let found = find_deadlock(&claims(answers));
             assert_eq!(found.map(|deadlock| deadlock.younger), younger, "{answers:?}");
         }
+        // A running job holds resources at every agency and frees them when it ends, so this is no deadlock.
         let mut beside_a_running_job = claims(&[("a", "b"), ("b", "a"), ("", "")]);
         beside_a_running_job[2].has_begun = true;
         assert_eq!(find_deadlock(&beside_a_running_job), None);

@@ -52,13 +52,14 @@ fn predecessors_model_is_sent_once_to_every_node() {
 #[test]
 fn predecessors_model_is_resent_after_an_aggregator_crash() {
     let predecessor = cancelled();
-    let events = {
+    let events_until_certified = {
         let mut f = Federation::continuing(&predecessor);
         f.connect_all();
         (0..).find(|_| f.coordinator.state().completed > 0 || f.run(1) == 0).unwrap()
     };
     let mut resent = 0;
-    for crash_after in (5..events).step_by(9) {
+    // Try every ninth event before the first round is certified as the crash point.
+    for crash_after in (5..events_until_certified).step_by(9) {
         let mut f = Federation::continuing(&predecessor);
         f.connect_all();
         f.run(crash_after);

@@ -58,7 +58,8 @@ fn agency_that_never_connects_is_named_in_the_end_reason() {
     assert!(!complete && reason.ends_with("missing: e"), "{reason}");
 }
 
-/// Whenever an agency disconnects, the round completes without it, and it rejoins a later one.
+/// Each run disconnects one agency after a different number of events and reconnects it 12 events later. The job always
+/// completes, and the agency misses at most two of the four rounds.
 #[test]
 fn disconnected_agency_misses_rounds_and_rejoins() {
     let mut runs_with_dropout = 0;
@@ -66,8 +67,8 @@ fn disconnected_agency_misses_rounds_and_rejoins() {
         let mut f = Federation::new();
         f.connect_all();
         f.run(event_count);
-        let before = f.coordinator.state().completed;
-        if f.finished.is_some() || before == 4 {
+        let completed_rounds = f.coordinator.state().completed;
+        if f.finished.is_some() || completed_rounds == 4 {
             break;
         }
         f.disconnect(3);

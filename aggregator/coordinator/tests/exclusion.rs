@@ -50,6 +50,7 @@ fn with_unreadable_data_at(mut f: Federation, nodes: &[u16]) -> Federation {
     healthy.for_each(|i| f.connect(usize::from(i)));
     f.run(ALL_EVENTS);
     nodes.iter().for_each(|i| f.connect(usize::from(*i)));
+    // Handle only the connection events, and then replace these nodes' queued acceptances with refusals.
     assert_eq!(f.run(nodes.len()), nodes.len());
     f.discard_queued_events();
     nodes.iter().for_each(|i| f.queue_event(unreadable_data_refusal(*i)));
@@ -97,6 +98,7 @@ fn a_missing_state_is_sent_again_whatever_attempt_the_report_names() {
         let mut f = in_round_one();
         f.restart();
         f.connect_all();
+        // Node 1 reports on round 7, although the job is in round 1.
         f.queue_event(report(1, 7, lacks_state, "any report text"));
         f.run(ALL_EVENTS);
         assert_done(&mut f);
@@ -128,6 +130,7 @@ fn nodes_that_missed_rounds_share_one_copy_of_the_state() {
 fn a_proven_fault_excludes_at_once_and_a_restart_does_not_change_that() {
     let mut f = in_round_one();
     f.nodes[2].hold = Some(|m| matches!(m, NodeMessage::ResultAck(_)));
+    // A second node also holds back its acknowledgement, so that the attempt stays open.
     f.nodes[3].hold = f.nodes[2].hold;
     f.run(ALL_EVENTS);
     let Some(NodeMessage::ResultAck(ack)) = f.nodes[2].held.front().cloned() else {
@@ -249,6 +252,7 @@ fn excluded_or_busy_agency_is_notified_of_the_jobs_end() {
 #[test]
 fn malformed_frame_from_a_dropped_node_is_still_a_fault() {
     let mut f = in_round_one();
+    // An unresponsive node keeps the attempt open.
     f.nodes[0].mute = true;
     f.queue_event(report(3, 1, false, "training-failed"));
     f.queue_event(Event::Secagg(NodeIndex(3), vec![0xff; 40].into()));

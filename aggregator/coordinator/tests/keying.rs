@@ -25,6 +25,7 @@ fn during_key_agreement() -> Federation {
     f
 }
 
+/// Lets 20 step timeouts pass, so that any pending deadline expires, and asserts that the job has completed.
 fn assert_done(f: &mut Federation) {
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.step);
@@ -96,7 +97,7 @@ fn fault_in_the_key_agreement_excludes_the_agency() {
         1,
         "closing a faulty node's session must not also be logged as a departure"
     );
-    // Another agency leaves. The new epoch starts without the cheating agency, which is also disconnected.
+    // Agency `c` leaves. The new key epoch waits only for `c`, although the excluded agency `e` is disconnected too.
     f.disconnect(2);
     f.run(ALL_EVENTS);
     assert_eq!(f.coordinator.progress().waiting_for, ["c"]);

@@ -16,15 +16,15 @@ const ALL_EVENTS: usize = 100_000;
 fn peak_memory_of_a_round_is_the_sum_plus_a_few_chunks() {
     let mut f = Federation::with_hidden("[1200, 1200]");
     let model_bytes = 4 * f.job.plan().layout.total();
-    let main = f.job.plan().main();
-    let sum_bytes = main.lanes().packed_bytes(main.vector_len as usize);
+    let main_operation = f.job.plan().main();
+    let sum_bytes = main_operation.lanes().packed_bytes(main_operation.vector_len as usize);
     // Reset the peak, because the initial parameters are generated in memory.
     take_peak_bytes();
     assert!(take_peak_bytes() < model_bytes / 20, "the initial parameters must not stay in memory");
     f.connect_all();
     f.run_to_round(1);
-    let is_end = |message: &NodeMessage| matches!(message, NodeMessage::MaskedDone(_));
-    f.nodes.iter_mut().for_each(|node| node.hold = Some(is_end));
+    let is_masked_done = |message: &NodeMessage| matches!(message, NodeMessage::MaskedDone(_));
+    f.nodes.iter_mut().for_each(|node| node.hold = Some(is_masked_done));
     f.run(ALL_EVENTS);
     assert_eq!(f.nodes.iter().filter(|node| !node.held.is_empty()).count(), 4);
     for i in 0..4 {
@@ -35,8 +35,7 @@ fn peak_memory_of_a_round_is_the_sum_plus_a_few_chunks() {
     // therefore be subtracted from the sum.
     assert!(!f.nodes[4].held.is_empty());
     f.disconnect(4);
-    f.advance_clock(TIMEOUTS.train);
-    assert!(f.finished.clone().unwrap().0);
+    f.advance_clock(TIMEOUTS.train); assert!(f.finished.clone().unwrap().0, "the job must complete");
     assert_eq!(f.entries(KIND_ROUND)[1]["dropped"], serde_json::json!(["e"]));
     // The allowance is ten chunks at four bytes per lane.
     let (peak, chunk_allowance_bytes) = (take_peak_bytes(), 10 * 4 * CHUNK_LANES);
@@ -55,6 +54,7 @@ fn a_model_that_cannot_be_read_back_halts_the_job_until_a_restart() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(2);
+    // Every read from the mock disk now fails with the message "a bad sector".
     UNREADABLE.set(true);
     f.run(ALL_EVENTS);
     f.advance_clock(2 * TIMEOUTS.rejoin);
@@ -68,6 +68,5 @@ fn a_model_that_cannot_be_read_back_halts_the_job_until_a_restart() {
     f.restart();
     f.connect_all();
     f.run(ALL_EVENTS);
-    f.advance_clock(TIMEOUTS.step);
-    assert!(f.finished.clone().unwrap().0);
+    f.advance_clock(TIMEOUTS.step); assert!(f.finished.clone().unwrap().0, "the job must complete");
 }

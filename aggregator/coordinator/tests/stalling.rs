@@ -1,5 +1,6 @@
 //! Tests of agencies that delay an attempt: deadline extensions, lateness and additional upload turns. A turn is a
-//! node's permission to upload.
+//! node's permission to upload. An upload counts as stalled after a quarter of the step timeout without progress. Nodes
+//! 0 to 4 belong to the agencies `a` to `e`.
 
 use crate::common;
 
@@ -76,8 +77,9 @@ fn query_is_retried_after_a_broken_upload() {
     assert_done(&mut f);
 }
 
-/// Each of 25 upload messages arrives just within the training timeout. Together they take longer than the hard
-/// deadline would allow if all nodes uploaded concurrently, in one batch.
+/// Each of 25 upload messages (four chunks and a `MaskedDone` from each of five nodes) arrives just within the training
+/// timeout. Together they take longer than the hard deadline would allow if all nodes uploaded concurrently, in one
+/// batch.
 #[test]
 fn hard_deadline_grows_with_the_number_of_upload_batches() {
     let mut f = Federation::with_hidden(WIDE);
@@ -132,12 +134,12 @@ fn each_stalled_upload_admits_one_more_upload() {
     f.run_to_round(1);
     hold_messages(&mut f, &[0, 1, 2, 3], is_upload);
     f.run(ALL_EVENTS);
-    let step = TIMEOUTS.step / 4 - 1;
+    let just_below_stall_time = TIMEOUTS.step / 4 - 1;
     f.send_held_message(1);
-    f.advance_clock(step);
+    f.advance_clock(just_below_stall_time);
     f.send_held_message(1);
     assert!(f.nodes[2].held.is_empty(), "no upload has stalled yet");
-    f.advance_clock(step);
+    f.advance_clock(just_below_stall_time);
     assert!(
         !f.nodes[2].held.is_empty(),
         "node a's stall must admit node c while node b progresses"
@@ -294,7 +296,7 @@ fn one_stall_admits_only_one_extra_upload() {
 fn a_node_that_is_still_computing_renews_the_deadline_up_to_a_limit() {
     // Each case has the elapsed time in halves of the training timeout, the node that reports that it is computing, and
     // whether the round completes without node 0. The limit is 20 timeouts, or 40 halves.
-    for (halves, computing, round_continues) in [(30, 0, false), (4, 1, true), (42, 0, true)] {
+    for (halves, computing, round_completes) in [(30, 0, false), (4, 1, true), (42, 0, true)] {
         let mut f = Federation::new();
         f.connect_all();
         f.run_to_round(1);
@@ -304,6 +306,6 @@ fn a_node_that_is_still_computing_renews_the_deadline_up_to_a_limit() {
             f.queue_event(Event::Computing(NodeIndex(computing)));
             f.advance_clock(TIMEOUTS.train / 2);
         }
-        assert_eq!(f.entries(KIND_ROUND).len() > 1, round_continues, "{halves} {computing}");
+        assert_eq!(f.entries(KIND_ROUND).len() > 1, round_completes, "{halves} {computing}");
     }
 }

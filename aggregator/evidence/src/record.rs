@@ -107,8 +107,8 @@ impl JobLog {
         let mut dropouts: BTreeMap<u32, Vec<String>> = BTreeMap::new();
         for CertifiedRound { entry, .. } in &self.rounds {
             let mut names = entry.dropped.clone();
-            let invited = self.aborts.iter().filter(|abort| abort.round == entry.round);
-            for name in invited.flat_map(|abort| &abort.cohort) {
+            let aborted_attempts = self.aborts.iter().filter(|abort| abort.round == entry.round);
+            for name in aborted_attempts.flat_map(|abort| &abort.cohort) {
                 if !entry.survivors.contains(name) && !names.contains(name) {
                     names.push(name.clone());
                 }

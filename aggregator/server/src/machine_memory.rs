@@ -15,8 +15,8 @@ pub(crate) fn machine_memory() -> Option<u64> {
     found
 }
 
-/// Reads the memory limit from the `proc` and cgroup files under `root`. Either source suffices, because a sandbox may
-/// hide the other.
+/// Reads the memory limit from `proc/meminfo` and from the cgroup files under `root`. Either source suffices, because a
+/// sandbox may hide the other.
 fn read_memory_limit(root: &Path) -> Option<u64> {
     let read = |path: &Path| std::fs::read_to_string(root.join(path)).unwrap_or_default();
     let installed = read("proc/meminfo".as_ref()).lines().find_map(|line| {
@@ -57,17 +57,17 @@ mod tests {
     #[test]
     fn the_smallest_limit_counts_and_either_source_is_enough() {
         let machine = ("proc/meminfo", "MemTotal:  8 kB\nMemFree: 1 kB\n");
-        let unified = [
+        let cgroup_v2_files = [
             ("proc/self/cgroup", "0::/system.slice/aggregator.service\n"),
             ("sys/fs/cgroup/system.slice/aggregator.service/memory.max", "max\n"),
             ("sys/fs/cgroup/system.slice/memory.max", "5000\n"),
         ];
         assert_eq!(limit(&[machine]), Some(8192));
-        assert_eq!(limit(&unified), Some(5000));
-        assert_eq!(limit(&[&unified[..], &[machine]].concat()), Some(5000));
-        let group = ("proc/self/cgroup", "5:cpu:/\n4:memory:/pod\n");
+        assert_eq!(limit(&cgroup_v2_files), Some(5000));
+        assert_eq!(limit(&[&cgroup_v2_files[..], &[machine]].concat()), Some(5000));
+        let cgroup_v1_membership = ("proc/self/cgroup", "5:cpu:/\n4:memory:/pod\n");
         let file = "sys/fs/cgroup/memory/memory.limit_in_bytes";
-        assert_eq!(limit(&[machine, group, (file, "4096\n")]), Some(4096));
-        assert_eq!(limit(&[group, (file, "9223372036854771712\n")]), None);
+        assert_eq!(limit(&[machine, cgroup_v1_membership, (file, "4096\n")]), Some(4096));
+        assert_eq!(limit(&[cgroup_v1_membership, (file, "9223372036854771712\n")]), None);
     }
 }

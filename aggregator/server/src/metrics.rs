@@ -19,8 +19,8 @@ use tributary_daemon::monitoring::MonitoringSource;
 use tributary_daemon::notifications::FollowMetrics;
 use tributary_wire::reasons::PauseReason;
 
-/// Time without a heartbeat after which the hub (the task that owns all sessions) counts as stuck. It normally ticks
-/// several times a second.
+/// Time without a heartbeat after which the hub (the task that owns all sessions) counts as stuck. The hub normally
+/// records several heartbeats a second.
 const MAX_HUB_SILENCE: Duration = Duration::from_secs(120);
 
 /// The one label of a sample: its name and value.
@@ -42,6 +42,7 @@ pub struct Metrics {
     disk_problem: Mutex<Option<String>>,
     /// The error that currently prevents writing to the object store, if any.
     object_store_problem: Mutex<Option<String>>,
+    // The help text in `Metrics::new` describes each of the following metrics.
     ready: Gauge,
     writable: Gauge,
     lost_objects: Gauge,

@@ -32,6 +32,7 @@ const MAX_PENDING_FRAMES: usize = 4;
 #[derive(Clone)]
 pub struct FederationService {
     pub(crate) hub: mpsc::Sender<Message>,
+    /// The identifier that the next session receives.
     pub(crate) next_id: Arc<AtomicU64>,
     /// The cluster and the relay to its other processes, if configured.
     pub(crate) cluster_relay: Option<(Arc<Cluster>, Relay)>,
@@ -126,7 +127,7 @@ async fn relay_session(
                 break;
             }
         }
-        // Keep relaying the other process's remaining frames.
+        // This future never completes, so that the other process's remaining frames are still relayed to the node.
         drop(to_owner);
         std::future::pending::<()>().await;
     };

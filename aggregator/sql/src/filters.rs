@@ -15,7 +15,8 @@ use crate::compile::Builder;
 use crate::refusal::{Refusal, refuse};
 use crate::schema::Kind;
 
-/// A filter, with an explicit negation if some rows match neither the filter nor its negation.
+/// A filter, with an explicit negation if SQL's three-valued logic makes the condition unknown for some rows. Such rows
+/// match neither filter.
 struct FilterPair {
     positive: Filter,
     negation: Option<Filter>,

@@ -222,7 +222,8 @@ fn decimals(width: f64) -> usize {
     }
 }
 
-/// Returns the formatted value and the formatted interval. The second string is empty if there is no interval to show.
+/// Returns the formatted value and the formatted interval. A suppressed count is shown as "fewer than" its upper bound.
+/// The second string is empty if there is no interval to show.
 pub fn format_figure(figure: &Figure) -> (String, String) {
     match *figure {
         Figure { value: None, within: Some((_, high)) } => {
@@ -290,14 +291,14 @@ mod tests {
         let figure = |value, within| AnswerValue::Figure(Figure { value, within });
         let columns = ["port", "n", "late, \"mean\""].map(str::to_owned).to_vec();
         let row = |label, n, late| vec![AnswerValue::Group(label), n, late];
-        let count = |value, low, high| figure(Some(value), Some((low, high)));
+        let with_interval = |value, low, high| figure(Some(value), Some((low, high)));
         let rows = vec![
             row(
                 Label::Text("JFK".into()),
-                count(41_210.0, 41_138.0, 41_282.0),
-                count(9.4321, 9.2, 9.61),
+                with_interval(41_210.0, 41_138.0, 41_282.0),
+                with_interval(9.4321, 9.2, 9.61),
             ),
-            row(Label::Text("=1+1".into()), count(300.0, 228.0, 372.0), count(-0.01, -2.0, 2.0)),
+            row(Label::Text("=1+1".into()), with_interval(300.0, 228.0, 372.0), with_interval(-0.01, -2.0, 2.0)),
             row(Label::Others, figure(None, Some((0.0, 1110.0))), figure(None, None)),
         ];
         Answer { columns, rows }
@@ -314,8 +315,8 @@ JFK               41,210  41,138 - 41,282           9.4  9.2 - 9.6
 ";
         let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         assert_eq!(words(&text), words(expected), "{text}");
-        let ends: Vec<usize> = text.lines().take(3).map(|line| line.find("  ").unwrap()).collect();
-        assert_eq!(ends, [4, 3, 4], "text is left-aligned:\n{text}");
+        let first_cell_ends: Vec<usize> = text.lines().take(3).map(|line| line.find("  ").unwrap()).collect();
+        assert_eq!(first_cell_ends, [4, 3, 4], "text is left-aligned:\n{text}");
     }
 
     #[test]

@@ -74,7 +74,8 @@ fn query_compiles_to_the_minimal_sums_and_norm() {
         let text = format!("SELECT {columns} FROM flights");
         assert_eq!(norm_and_width(&text), (squared_norm, sums_per_group), "{text}");
     }
-    // A median uses histogram bins, unless the column lists only a few values.
+    // A median uses histogram bins, unless the column lists only a few values. `month` needs five sums: three for its
+    // values, one for unlisted values and one for missing values.
     assert_eq!(norm_and_width("SELECT MEDIAN(dep_delay) FROM flights"), (1, 130));
     assert_eq!(
         norm_and_width(
@@ -253,6 +254,7 @@ fn groups_are_values_numbers_or_bands() {
     let text = "SELECT FLOOR(dep_delay / 15) * 15 AS late, origin, month, COUNT(*) FROM flights GROUP BY late, origin, 3";
     let spec = compile_valid(text);
     let column = "dep_delay".to_owned();
+    // A band is a bin. `first` is the index of the first band, and band k is labelled `k * times`.
     let bands = Key::Bands { column, width: 15.0, first: -3, count: 17, times: 15.0 };
     let months = Key::Numbers { column: "month".into(), values: vec![1.0, 2.0, 3.0] };
     assert_eq!(spec.groups, [bands, Key::Values { column: "origin".into() }, months]);
@@ -282,7 +284,7 @@ fn count_distinct_requires_person_level_privacy() {
     assert!(error.contains("where the privacy unit is a person"), "{error}");
 }
 
-/// Each error has a location and a remedy.
+/// Each case has a query and a part of its error message, such as the location or the remedy.
 #[test]
 fn unsupported_sql_is_refused_with_a_remedy() {
     for (text, expected) in [

@@ -70,7 +70,8 @@ fn parse_field(name: &str) -> Option<TimeField> {
         "day" | "days" | "dayofmonth" => TimeField::Day,
         "dayofyear" | "doy" => TimeField::DayOfYear,
         "dayofweek" | "weekday" | "dow" => TimeField::DayOfWeek,
-        // `TimeField::Weekday` is the ISO numbering (Monday is 1, Sunday 7), unlike SQL's `weekday` above.
+        // `TimeField::Weekday` is the ISO numbering (Monday is 1, Sunday 7), unlike SQL's `weekday` above (Sunday is
+        // 0).
         "isodow" => TimeField::Weekday,
         "hour" | "hours" => TimeField::Hour,
         "minute" | "minutes" => TimeField::Minute,

@@ -7,7 +7,7 @@ use tributary_sql::{Kind, ParsedQuery, Refusal};
 
 use crate::{ColumnInfo, ColumnKind, Options, Request, Schema};
 
-/// Maximum number of distinct values that [`ColumnKind::Number`] lists.
+/// Maximum number of distinct values that [`ColumnKind::Number`] lists, unless the request needs long lists.
 const MAX_LISTED_NUMBERS: usize = 100;
 
 /// A placeholder noise multiplier. The caller calibrates it to the requested epsilon once the job's plan is known.
@@ -20,6 +20,7 @@ pub struct AnalysisQuery<'a> {
     /// The options that all analysis commands have, such as `--epsilon` and `--where`.
     pub options: &'a Options,
     condition: Option<ParsedQuery>,
+    /// The columns that the request names, or `None` if it takes all usable columns.
     named_columns: Option<Vec<String>>,
 }
 
@@ -151,7 +152,8 @@ impl<'a> AnalysisQuery<'a> {
     }
 }
 
-/// Returns the error for a column that the dataset lacks, with the nearest name or else all names.
+/// Returns the error for a column that the dataset lacks, which suggests the most similar column name or else lists all
+/// column names.
 pub fn unknown_column<'a>(
     dataset: &str,
     name: &str,

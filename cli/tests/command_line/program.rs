@@ -10,8 +10,8 @@ const SIMULATE: &str = env!("CARGO_BIN_EXE_simulate");
 /// SQL comments replace the spaces, because `run_program` splits the command line at whitespace.
 const COUNT_SQL: &str = "SELECT/**/COUNT(*)/**/FROM/**/visits";
 
-/// Runs a program in a folder. Leading words of the form `NAME=value` set environment variables, as in a shell.
-/// Returns the exit code, and standard output followed by standard error.
+/// Runs a program in a folder. Leading words of the form `TRIBUTARY_NAME=value` set environment variables, as in a
+/// shell. Returns the exit code, and standard output followed by standard error.
 fn run_program(program: &str, folder: &Path, line: &str) -> (i32, String) {
     let mut command = Command::new(program);
     for variable in ["TRIBUTARY_IDENTITY", "TRIBUTARY_AGGREGATOR_DIR", "TRIBUTARY_NODE_DIR"] {
@@ -37,7 +37,7 @@ fn assert_output(folder: &Path, line: &str, code: i32, expected: &[&str]) -> Str
     text
 }
 
-/// A folder with `tables`: three agencies with 40 visits each.
+/// Creates a folder whose subfolder `tables` holds a `visits.csv` of 40 rows for each of three agencies.
 fn folder_with_tables() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     for agency in ["a", "b", "c"] {
@@ -50,7 +50,7 @@ fn folder_with_tables() -> tempfile::TempDir {
 }
 
 #[test]
-fn every_program_prints_its_release_and_commit() {
+fn every_program_prints_its_version_and_commit() {
     let working_dir = Path::new(".");
     let version = concat!(env!("CARGO_PKG_VERSION"), " (commit ");
     assert_output(working_dir, "--version", 0, &[version]);
@@ -224,6 +224,7 @@ fn completions_and_manual_pages_describe_tributary() {
             0,
             &["tributary", "share-budget"],
         );
+        // Hidden benchmark commands, such as `inventory`, are not completed.
         assert!(!script.contains("inventory"), "{shell}");
     }
     assert_output(working_dir, "man --out .", 0, &[]);

@@ -56,7 +56,7 @@ fn has_trusted_owner(user: u32, group: u32) -> bool {
         let line = status.lines().find_map(|line| line.strip_prefix(name));
         line.unwrap_or_default().split_whitespace().filter_map(|n| n.parse().ok()).collect()
     };
-    // Each line lists the real, effective, saved and file system IDs.
+    // The `Uid:` and `Gid:` lines list the real, effective, saved and file system IDs.
     let (users, groups) = (ids_in_line("Uid:"), ids_in_line("Gid:"));
     let (Some(effective_uid), Some(effective_gid)) = (users.get(1), groups.get(1)) else {
         return false;

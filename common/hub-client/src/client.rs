@@ -185,7 +185,7 @@ impl Client {
     }
 
     /// Downloads one file of a model at a commit. `expected_file` holds the file's maximum length and its SHA-256. If
-    /// `expected_file` is `None`, an existing file is kept.
+    /// `expected_file` is `None` and the file `to` exists, nothing is downloaded.
     ///
     /// # Errors
     /// [`HubError`]. The bytes received so far are kept under another name, and the next call resumes from them.
@@ -206,7 +206,7 @@ impl Client {
             expected_file.map_or((default_limit, None), |(bytes, sha256)| (bytes, Some(sha256)));
         let file_error = |error| HubError::file(to, error);
         let mut out = IncompleteFile::open(to, expected).map_err(file_error)?;
-        // Another process may have finished the download while this process waited for the lock.
+        // Another process may have finished the download while `IncompleteFile::open` waited for the file lock.
         if expected_file.is_none() && to.is_file() {
             return Ok(());
         }

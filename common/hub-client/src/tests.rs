@@ -21,6 +21,7 @@ enum Fault {
     CutAfter(usize),
     /// Stops sending after this many bytes of the body, and keeps the connection open.
     StallAfter(usize),
+    /// Answers a range request with the whole file.
     IgnoreRange,
     /// Answers a range request with two bytes only.
     ShortRange,
@@ -28,7 +29,7 @@ enum Fault {
 
 #[derive(Default)]
 struct State {
-    /// Each fault applies once, to the next request whose path ends in its file name.
+    /// Pairs of a file name and a fault. Each fault applies once, to the next request whose path ends in that name.
     faults: VecDeque<(&'static str, Fault)>,
     /// The request line and headers of each request, in lower case.
     requests: Vec<String>,
@@ -37,6 +38,7 @@ struct State {
 struct Hub {
     endpoint: String,
     state: Arc<Mutex<State>>,
+    /// The folder into which the client downloads models.
     store: tempfile::TempDir,
 }
 
@@ -169,6 +171,7 @@ fn a_server_without_ranges_sends_the_file_again() {
 
 #[test]
 fn next_download_resumes_a_failed_one() {
+    // After the connection is cut, all five retries (`MAX_RETRIES`) fail.
     let errors = std::iter::repeat_n(Fault::Status(503), 5);
     let hub = Hub::start([Fault::CutAfter(6)].into_iter().chain(errors).map(|f| (WEIGHTS, f)));
     let error = hub.download().unwrap_err().to_string();

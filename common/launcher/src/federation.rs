@@ -62,7 +62,8 @@ impl Federation {
         Ok(Self { aggregator, cluster, nodes, running, programs, root, logs, trainer })
     }
 
-    /// Initialises and starts an aggregator cluster on `postgres`, given the number of members and extra settings.
+    /// Initialises and starts an aggregator cluster on `postgres`, with the number of members and the extra settings
+    /// that `cluster_settings` holds.
     pub fn cluster(
         programs: &Path,
         (root, logs): (&Path, &Path),

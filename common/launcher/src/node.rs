@@ -64,7 +64,7 @@ impl Node {
         Ok(outcome)
     }
 
-    /// Shortens the delay between connection attempts.
+    /// Shortens the maximum delay between connection attempts to one second.
     pub fn shorten_backoff(&self) -> Result<()> {
         let backoff_edit = ("max_backoff_seconds = 30", "max_backoff_seconds = 1");
         edit_config(&self.dir().join("node.toml"), &[backoff_edit])

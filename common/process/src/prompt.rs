@@ -41,6 +41,7 @@ mod tests {
     #[test]
     fn the_question_is_repeated_until_a_choice_is_typed() {
         let choices = ["2", "1"].map(str::to_owned);
+        // Returns the index of the choice and the number of times that the prompt was shown.
         let answer = |typed: &str| {
             let mut shown = Vec::new();
             let index = read_choice("Which?", &choices, &mut typed.as_bytes(), &mut shown);

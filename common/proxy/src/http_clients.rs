@@ -160,6 +160,7 @@ mod tests {
         assert!(head.contains("Basic bWU6cEA6c3M="), "{head}");
         let error = error_with("socks5://proxy:1");
         assert!(error.contains("HTTPS_PROXY cannot be used"), "{error}");
+        // Neither request has connected to the server directly.
         server.set_nonblocking(true).unwrap();
         assert!(server.accept().is_err());
     }

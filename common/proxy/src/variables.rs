@@ -85,6 +85,7 @@ impl ProxyVariables {
         let upper_first = |[lower, upper]: Names| self.first_set([upper, lower]);
         let no_proxy =
             upper_first(NO_PROXY).map(|(_, list)| NoProxy::new(list)).unwrap_or_default();
+        // A `NO_PROXY` entry that ends in a dot, such as `s3.`, also exempts every host that starts with it.
         if no_proxy.exempts(host, Some(port)) || no_proxy.has_leading_labels_of(host) {
             return Ok(None);
         }

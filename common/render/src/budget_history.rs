@@ -61,6 +61,7 @@ mod tests {
             !single_day.contains("reservations") && !single_day.contains("NaN"),
             "{single_day}"
         );
+        // With a limit of 1, the axis labels need two decimals.
         let small = budget_chart("b", &[budget(7, 0.5, 0.5)], 1.0, format_day);
         assert!(small.contains(">0.25</text>") && small.contains(">0.75</text>"), "{small}");
         let years = [budget(0, 0.0, 0.0), budget(400, 1.0, 3.5), budget(2000, 2.5, 2.5)];

@@ -47,8 +47,9 @@ pub fn currency(text: &str) -> Option<&str> {
     })
 }
 
-/// Strips accounting notation, and returns the sign (1 or -1) and the bare number. Returns `None` if there is no such
-/// notation or more than one sign.
+/// Strips accounting notation, and returns the sign (1 or -1) and the bare number, with any Fortran exponent converted
+/// to `E` notation. Returns `None` if there is nothing to strip or convert, or if there is more than one sign.
+/// Parentheses count as a sign.
 pub(crate) fn strip_accounting_notation(text: &str) -> Option<(f64, String)> {
     let text = text.trim();
     if text.len() > MAX_AMOUNT_BYTES || !text.bytes().any(|byte| byte.is_ascii_digit()) {
@@ -140,10 +141,10 @@ impl<'a> AmountParser<'a> {
             || CURRENCIES.iter().find_map(|name| text.strip_prefix(name).filter(is_word_end));
         let strip_trailing_code =
             || CURRENCIES.iter().find_map(|name| text.strip_suffix(name).filter(is_word_start));
-        let found =
+        let without_symbol =
             text.strip_prefix(is_currency_symbol).or_else(|| text.strip_suffix(is_currency_symbol));
         // Codes come first, because `US$` and `R$` end with a symbol.
-        self.take(strip_leading_code().or_else(strip_trailing_code).or(found))
+        self.take(strip_leading_code().or_else(strip_trailing_code).or(without_symbol))
     }
 }
 

@@ -1,5 +1,5 @@
-//! Tests that Tributary's and opendp's samples have the same distribution. opendp cannot be seeded, so the bounds are
-//! wide: correct samplers exceed them less than once in 10^4 runs.
+//! Tests that Tributary's and opendp's samples have the same distribution. opendp cannot be seeded, so the limit of 9
+//! on the z-score is high: correct samplers exceed it less than once in 10^4 runs.
 
 use tributary_dp::{DiscreteGaussian, SecretRng};
 use tributary_dp_oracle::{measurement, samples};
@@ -70,5 +70,6 @@ fn release_of_counts_matches_opendp_in_noise_and_cost() {
     // Both libraries report the same privacy cost: rho = d^2 / (2 sigma^2), with sensitivity d = 3.
     let rho = release.map(&3.0).unwrap();
     let ours = tributary_dp::subsampled_gaussian(1.0, 20.0 / 3.0).unwrap();
+    // The Renyi divergence of the Gaussian mechanism at order 2 is `2 * rho`.
     assert!((ours.at(2).unwrap() / (2.0 * rho) - 1.0).abs() < 1e-12);
 }

@@ -12,7 +12,8 @@ use std::f64::consts::{LN_2, LOG2_E, SQRT_2};
 const LN_2_HIGH: f64 = 6.931_471_803_691_238e-1;
 const LN_2_LOW: f64 = 1.908_214_929_270_587_7e-10;
 
-/// `1 / n!` from n = 14 down to 2. Later terms of the Taylor series of `e^r - 1` are below 1e-19 times its first term.
+/// `1 / n!` from n = 14 down to 2. For `|r| <= ln 2 / 2`, the omitted terms of the Taylor series of `e^r - 1` are below
+/// 3e-19 times its first term.
 const INVERSE_FACTORIALS: [f64; 13] = [
     1.0 / 87_178_291_200.0,
     1.0 / 6_227_020_800.0,

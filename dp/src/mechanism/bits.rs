@@ -12,8 +12,8 @@ const MAX_LANE_BITS: u32 = 32;
 /// `[-2^(b-1), 2^(b-1))` and is recovered exactly from its value modulo 2^b. Equivalently,
 /// `b = ceil(log2(2 (n L + tail)))`, plus one if `n L + tail` is a power of two.
 ///
-/// The bound is rounded up once and its bit length is taken, so that every party gets the same number without a
-/// logarithm.
+/// `n L + tail` is increased slightly to cover floating-point error, and the bit length of its integer part is taken.
+/// Every party thus gets the same b, without computing a logarithm.
 pub(super) fn lane_bits(cohort: u16, clamp: i64, tail: f64) -> u8 {
     // The product is exact in f64, because `cohort` is below 2^16 and `clamp` is at most 2^31.
     let bound = (f64::from(cohort) * clamp as f64 + tail) * (1.0 + 4.0 * f64::EPSILON);

@@ -25,7 +25,7 @@ pub enum Mechanism {
 /// The quantisation of a node's sum to integers, before any noise.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Encoding {
-    /// Poisson sampling rate of units.
+    /// Poisson sampling rate of privacy units.
     pub sampling_rate: f64,
     /// L2 bound of one unit's contribution.
     pub clip_norm: f64,
@@ -107,6 +107,7 @@ impl Encoding {
         }
         let max_clamp = (LANE_LIMIT / f64::from(cohort)).floor();
         let scale = if finest {
+            // The margin of 2 keeps `reachable`, which adds 1 and is then rounded up, within `max_clamp`.
             (max_clamp - 2.0) / (clip_norm * (1.0 + SUM_ROUNDING) * units as f64)
         } else {
             RESOLUTION * (dimension as f64).sqrt() / clip_norm
@@ -154,6 +155,7 @@ mod tests {
             prop_assert!((8..=32).contains(&plain.lane_bits));
             prop_assert!(max_sum < 1 << (plain.lane_bits - 1));
             prop_assert!(plain.lane_bits == 8 || max_sum >= 1 << (plain.lane_bits - 2));
+            // `reach` is the largest scaled coordinate that a batch can have; 100 is `RESOLUTION`.
             let reach = units as f64 * 100.0 * (dimension as f64).sqrt();
             prop_assert!(plain.clamp as f64 >= reach || max_sum + i64::from(cohort) >= 1 << 31);
             let more = (dimension, cohort.saturating_add(1));

@@ -14,6 +14,7 @@ pub fn discrete_sum_tau(sigma_local: f64, shares: u16) -> f64 {
         return 0.0;
     }
     let exponent = 2.0 * PI * PI * sigma_local * sigma_local;
+    // The factors `1 - 8 EPSILON` and `1 + 1e-12` both increase the result, to cover floating-point error.
     let sum: f64 = (1..shares)
         .map(f64::from)
         .map(|k| (-exponent * k / (k + 1.0) * (1.0 - 8.0 * f64::EPSILON)).exp())
@@ -43,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn one_share_is_exact_and_wide_noise_negligible() {
+    fn tau_is_zero_for_one_share_and_negligible_for_a_large_sigma() {
         assert_eq!(discrete_sum_tau(3.0, 1), 0.0);
         let wide = discrete_sum_tau(3000.0, 100);
         assert!(wide > 0.0 && wide < 1e-300);

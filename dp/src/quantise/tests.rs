@@ -25,6 +25,7 @@ fn stochastic_rounding_is_unbiased() {
 /// A value rounds up exactly if the uniform number U is below the value's fractional part, down to U's last bit.
 #[test]
 fn every_bit_of_the_uniform_number_counts() {
+    // `round_one` takes the value, the scale, the clamp, and U as an integer multiple of this step.
     let step = 2.0_f64.powi(-52);
     for k in [1, 2, 3, (1 << 36) - 1, 1 << 36, (1 << 36) + 1, 1 << 50] {
         let x = k as f64 * step;
@@ -56,6 +57,7 @@ fn non_finite_is_exactly_zero_and_the_clamp_holds() {
     assert_eq!(quantise(&[1e300, -1e300, 1e-320], 1e300, 10, &mut rng), [10, -10, 0]);
     assert_eq!(quantise(&[5.0], f64::NAN, 10, &mut rng), [0]);
     assert_eq!(quantise(&[5.0, 0.0, -5.0], f64::INFINITY, 10, &mut rng), [10, 0, -10]);
+    // The clamp itself is limited to the range from 0 to 2^50.
     assert_eq!(quantise(&[5.0], 1.0, -3, &mut rng), [0]);
     assert_eq!(quantise(&[1e300, -1e300], 1.0, i64::MAX, &mut rng), [1 << 50, -1 << 50]);
 }
@@ -112,8 +114,8 @@ fn randomness_drawn_depends_on_the_length_only() {
     assert_eq!(next_random_word(&[0.0; 3000]), next_random_word(&[1e9; 3000]));
 }
 
-/// Within a tile the roundings are as good as independent: the variance of a sum is the sum of
-/// variances, and not TILE times that.
+/// Within a tile the roundings are almost uncorrelated: the variance of a sum is the sum of variances, and not TILE
+/// times that.
 #[test]
 fn roundings_of_a_tile_are_not_correlated() {
     let mut rng = SecretRng::danger_deterministic([5; 32]);

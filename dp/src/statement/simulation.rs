@@ -37,14 +37,14 @@ impl PrivacyStatement {
         let wording = self.wording();
         let has_noise = self.claims.is_some();
         let is_unmasked = simulation == Simulation::Unmasked;
-        let label_as_real_job_only = |lines: &mut Vec<String>, first: &str| {
+        let label_as_real_job_only = |lines: &mut Vec<String>, simulation_line: &str| {
             // Without noise and masks, no assumption carries over to a real job.
             if has_noise || !is_unmasked {
                 lines.iter_mut().for_each(|line| *line = format!("a real job: {line}"));
             } else {
                 lines.clear();
             }
-            lines.insert(0, first.to_owned());
+            lines.insert(0, simulation_line.to_owned());
         };
         label_as_real_job_only(
             &mut self.trust,
@@ -155,7 +155,7 @@ mod tests {
 
     /// Formats 1 and 2 listed trust assumptions about noise even for jobs without it.
     #[test]
-    fn old_plain_statements_verify_against_their_own_format() {
+    fn old_statements_of_jobs_without_noise_verify_against_their_own_format() {
         let old = PrivacyStatement::for_plain_job_in_format(2, identification());
         old.verify().unwrap();
         assert!(old.trust.concat().contains("add the noise they promised"));

@@ -1,4 +1,5 @@
-//! The statement of a job whose bounds and category values were read from records instead of being public.
+//! The privacy statement of a job whose column bounds and category values were read from records instead of being
+//! public.
 
 use super::PrivacyStatement;
 

@@ -142,7 +142,7 @@ fn format_1_statement_verifies_under_its_own_assumptions() {
 #[test]
 fn pld_statement_has_lower_epsilon_and_detects_tampering() {
     let base_job = job();
-    let evaluated = |accountant, partitioned: bool| {
+    let statement_with_evaluation = |accountant, partitioned: bool| {
         let part = |part| if partitioned { part } else { Part::All };
         let evaluation = ReleaseSeries {
             kind: "evaluation".into(),
@@ -156,9 +156,9 @@ fn pld_statement_has_lower_epsilon_and_detects_tampering() {
         PrivacyStatement::for_job_in(Wording::Legacy, &job, about()).unwrap()
     };
     let epsilon = |s: &PrivacyStatement| s.claims.as_ref().unwrap().epsilon;
-    let renyi = evaluated(Accountant::Renyi, false);
+    let renyi = statement_with_evaluation(Accountant::Renyi, false);
     let [unpartitioned, partitioned] =
-        [false, true].map(|partitioned| evaluated(Accountant::Losses, partitioned));
+        [false, true].map(|partitioned| statement_with_evaluation(Accountant::Losses, partitioned));
     assert!(epsilon(&unpartitioned) < 0.95 * epsilon(&renyi));
     assert!(epsilon(&partitioned) < 0.97 * epsilon(&unpartitioned));
     assert_eq!([renyi.format, unpartitioned.format, partitioned.format], [2, 3, 3]);
@@ -244,7 +244,8 @@ fn statement_verifies_only_under_its_own_mode() {
     }
 }
 
-/// The extra noise from a coarser scale appears in the release's numbers, which verification derives again.
+/// A large `room` (the magnitude that a coordinate must hold without clamping) lowers the fixed-point scale. The
+/// statement describes this, and verification derives the scale again.
 #[test]
 fn a_coarser_scale_is_described_and_verified() {
     let mut job = job();

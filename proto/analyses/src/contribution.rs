@@ -3,7 +3,8 @@
 use crate::{Table, Unit};
 
 /// Number of privacy units that are summed before their subtotal is added to the total. Short chains of additions keep
-/// one unit's effect on the rounding of the others within the plan's allowance for floating-point error.
+/// one unit's effect on the rounding of the other units' contributions within the plan's allowance for floating-point
+/// error.
 const GROUP_SIZE: usize = 4096;
 
 /// The factor that makes the computed norm an upper bound. The margin of 1e-8 exceeds the relative rounding error of a

@@ -191,6 +191,7 @@ pub(crate) mod tests {
         let data = DataSpec::new(
             LabelSpec::binary("y", "1", "0"),
             vec![
+                // The upper bound survives a round trip only if it is written with all 17 significant digits.
                 FeatureSpec::numeric("age", 0.0, 0.1 + 0.2, Transform::Log1p),
                 FeatureSpec::Category { column: "c".into(), values: vec!["é".into(), "b".into()] },
             ],

@@ -217,6 +217,7 @@ mod tests {
     #[test]
     fn bad_public_keys_are_refused() {
         let (keys, PublicKeys { mut kem_key, .. }) = EpochKeys::generate().unwrap();
+        // The X25519 keys 0 and 1 are points of small order.
         assert!(keys.agree(&[0; 32]).is_err());
         let mut one = [0; 32];
         one[0] = 1;

@@ -220,13 +220,13 @@ mod tests {
         #[test]
         fn packed_addition_is_addition_modulo(bits in 1u8..=32, pairs in proptest::collection::vec(any::<(u32, u32)>(), 1..200)) {
             let bits = LaneBits::new(bits).unwrap();
-            let of = |pick: fn(&(u32, u32)) -> u32| -> Lanes {
+            let lanes_from = |pick: fn(&(u32, u32)) -> u32| -> Lanes {
                 let words = pairs.iter().map(pick);
                 if bits.is_narrow() { words.map(|word| word as u16).collect::<Vec<_>>().into() }
                 else { words.collect::<Vec<_>>().into() }
             };
-            let (mut a, b) = (of(|pair| pair.0), of(|pair| pair.1));
-            let sum = of(|pair| pair.0.wrapping_add(pair.1));
+            let (mut a, b) = (lanes_from(|pair| pair.0), lanes_from(|pair| pair.1));
+            let sum = lanes_from(|pair| pair.0.wrapping_add(pair.1));
             let mut packed = a.pack(bits);
             packing::add_packed(bits, &b.pack(bits), &mut packed);
             prop_assert_eq!(packed, sum.pack(bits));

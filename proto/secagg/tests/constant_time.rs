@@ -53,6 +53,7 @@ fn max_t_statistic<I>(
             (class, input(class, &mut rng))
         })
         .collect();
+    // Warm up on a tenth of the inputs, without timing them.
     for (_, input) in inputs.iter().take(samples / 10) {
         work(black_box(input));
     }
@@ -94,6 +95,7 @@ fn min_t_over_repeats<I>(
     let mut best = f64::INFINITY;
     for seed in 0..REPEATS as u64 {
         best = best.min(max_t_statistic(samples, seed, input, work));
+        // Stop early once |t| is far below the threshold, because further repeats could only lower the minimum.
         if best < T_THRESHOLD / 3.0 {
             break;
         }
@@ -133,10 +135,10 @@ fn assert_leaks<I>(
 /// Returns random bytes if `class` is true, and zeros otherwise.
 fn secret(class: bool, rng: &mut ChaCha20Rng) -> [u8; 32] {
     let mut secret = [0u8; 32];
-    let mut other = [0u8; 32];
-    rng.fill_bytes(&mut other);
+    let mut random_bytes = [0u8; 32];
+    rng.fill_bytes(&mut random_bytes);
     if class {
-        secret = other;
+        secret = random_bytes;
     }
     secret
 }

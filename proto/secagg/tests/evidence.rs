@@ -2,7 +2,8 @@
 //! messages.
 //!
 //! A *dealer* sends secret shares of its seeds in a commit, and the aggregator forwards them to each *holder* in a
-//! *relay*. A `Tap` records the messages of a round.
+//! *relay*. A `Tap` records the messages of a round. `VICTIM` is node 0, and four holders are needed to reconstruct a
+//! seed.
 
 #![allow(
     clippy::unwrap_used,
@@ -120,11 +121,11 @@ fn conflicting_relays_prove_equivocation() {
         Party::Aggregator,
         expected_text,
     );
-    let ServerMessage::ShareRelay(mut others) = tap.sent_to(1, Kind::ShareRelay) else { panic!() };
-    others.committed.remove(NodeIndex(5));
-    others.parcels.pop();
-    let others = ServerMessage::from(others.signed_by(&cluster.aggregator)).encode();
-    assert_proves(&cluster, &equivocation(first, others), Party::Aggregator, expected_text);
+    let ServerMessage::ShareRelay(mut relay_to_node_1) = tap.sent_to(1, Kind::ShareRelay) else { panic!() };
+    relay_to_node_1.committed.remove(NodeIndex(5));
+    relay_to_node_1.parcels.pop();
+    let relay_to_node_1 = ServerMessage::from(relay_to_node_1.signed_by(&cluster.aggregator)).encode();
+    assert_proves(&cluster, &equivocation(first, relay_to_node_1), Party::Aggregator, expected_text);
 }
 
 #[test]
@@ -142,6 +143,7 @@ fn an_altered_relay_convicts_the_aggregator() {
     ];
     for change in changes {
         let mut relay = honest.clone();
+        // The relay to node 0 has no parcel from node 0 itself, so parcel 2 comes from dealer 3.
         change(&mut relay.parcels[2]);
         let forged = ServerMessage::from(relay.clone()).encode();
         let relay = ServerMessage::from(relay.signed_by(&cluster.aggregator)).encode();
@@ -295,8 +297,8 @@ fn aggregator_rebuts_a_second_commit_with_the_first() {
     assert_proves(&cluster, &framed, Party::Aggregator, "altered the shares of node 3 for node 0");
     // The aggregator presents the commit that it received, which proves that the dealer signed two commits.
     let first = tap.frame_from_node(3, Kind::RoundCommit);
-    let answer = equivocation(first, second);
-    assert_proves(&cluster, &answer, Party::Node(NodeIndex(3)), "two different RoundCommit");
+    let rebuttal = equivocation(first, second);
+    assert_proves(&cluster, &rebuttal, Party::Node(NodeIndex(3)), "two different RoundCommit");
 }
 
 // Invalid evidence.

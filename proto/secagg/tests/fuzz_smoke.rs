@@ -169,8 +169,8 @@ fn allocated_bytes(work: impl FnOnce()) -> usize {
     ALLOCATED.get() - before
 }
 
-/// Decoding allocates at most a small multiple of the frame size, whatever lengths the frame claims. Each pair of bytes
-/// is replaced by a huge count, and each four bytes by a huge length.
+/// Decoding allocates at most a small multiple of the frame size, whatever lengths the frame claims. At many offsets in
+/// turn, two bytes are replaced by a huge count, or four bytes by a huge length.
 #[test]
 fn false_lengths_cause_no_large_allocation() {
     let fixture = fixture();

@@ -112,6 +112,7 @@ fn excluded_for_restart(restart: u8) -> NodeSet {
 fn node_rejects_a_replayed_hello_list() {
     let mut setup = Setup::new(four_node_thresholds());
     let list = setup.collect_hellos();
+    // `Setup` collected the list for epoch 9 without a restart.
     for (epoch, restart) in [(10, 0), (9, 1), (8, 0)] {
         let excluded = excluded_for_restart(restart);
         let start = EpochStart::new(&setup.roster, &setup.aggregator, epoch, restart, excluded);
@@ -120,7 +121,7 @@ fn node_rejects_a_replayed_hello_list() {
     }
 }
 
-// ---- the roll (the list of all hello messages)
+// ---- the list of all hello messages
 
 #[test]
 fn node_rejects_a_tampered_hello_list() {

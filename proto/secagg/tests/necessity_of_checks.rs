@@ -43,13 +43,15 @@ fn commit_of(tap: &Tap, node: u16) -> RoundCommit {
     }
 }
 
-/// A node reveals one kind of share per peer and context. In an honest round, all nodes reveal shares of the victim's
-/// self seed. If four nodes then also answered as if the victim had dropped out, they would reveal the victim's escrow
-/// seed and thus its pairwise masks, and the victim's upload could be unmasked.
+/// Per peer and context, a node reveals its share of either the peer's self seed or its escrow seed, never both. The
+/// victim is node 0 of five. In an honest round, all nodes reveal shares of the victim's self seed. If four nodes then
+/// also answered as if the victim had dropped out, they would reveal the victim's escrow seed and thus its pairwise
+/// masks, and the victim's upload could be unmasked.
 #[test]
 fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
     let mut cluster = cluster();
     let vectors = cluster.vectors(5);
+    // The view describes round 2, attempt 1, with vectors of 5 lanes.
     let view = cluster.view(2, 1, 5);
     let stored: Vec<NodeEpoch> = cluster
         .epochs

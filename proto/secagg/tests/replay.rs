@@ -215,7 +215,7 @@ fn ready_message_is_independent_of_the_vector() {
 /// This crate cannot detect a rollback of its stored state. A node restored from an older copy of that state can start
 /// the same attempt again, and the caller must prevent that with its budget ledger and a log whose head is also stored
 /// elsewhere. Even so, the seeds are fresh and the encryption of the shares is randomised, so the two commits leak
-/// nothing. The second commit convicts the node of equivocation instead of entering a sum.
+/// nothing. The second commit becomes evidence of the node's equivocation instead of entering a sum.
 #[test]
 fn commit_after_a_restored_backup_is_fresh_and_detected() {
     let mut cluster = cluster();

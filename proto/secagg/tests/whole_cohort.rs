@@ -42,6 +42,7 @@ fn an_aggregator_that_leaves_a_node_out_gets_no_share() {
         let (outcome, revealed) = with_dropout(&mut strict_cluster(false), kind);
         assert_refused(&outcome, "the noise of this attempt needs 5");
         assert!(!revealed && outcome.unmasked.is_none(), "{kind}");
+        // Nodes charge their privacy budgets only if the attempt reaches the upload phase.
         assert_eq!(outcome.charged.is_empty(), kind != Kind::MaskedDone, "{kind}");
         // Control: if the nodes require only `u_min` survivors, the same dropout yields a sum over four nodes.
         let (outcome, revealed) = with_dropout(&mut cluster(), kind);

@@ -22,7 +22,8 @@ const HASH_LABEL: &[u8] = b"tributary/roster/v1\0";
 /// How long the aggregator may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The number of agencies and the SHA-256 hash of a roster, written as `5:` and 16 groups of four hex digits.
+/// The number of agencies and the SHA-256 hash of a roster, written as that number, a colon and 16 groups of four hex
+/// digits.
 ///
 /// Unlike the fingerprint of a single key, this hash is not truncated. A malicious aggregator could construct two
 /// rosters to show to different agencies, so the hash must resist collisions as well as second preimages.
@@ -177,6 +178,7 @@ mod tests {
         {
             assert_eq!(spelling.parse(), Ok(fingerprint));
         }
+        // The same hash with another number of agencies is a different fingerprint.
         assert_ne!(text.replacen('1', "2", 1).parse(), Ok(fingerprint));
         for partial in
             ["", "1:", &text[2..], &text[..41], &format!("{text}-0000"), &format!("x{text}")]

@@ -11,6 +11,7 @@ use tributary_transport::*;
 use tributary_wire::session::ToNode;
 use tributary_wire::v1::EnrolReply;
 
+/// Enrols with `token`, an arbitrary public signing key and an arbitrary software version.
 async fn try_enrol(server: &TestServer, token: &EnrolmentToken) -> Result<Enrolment, EnrolError> {
     enrol(&server.endpoint, token, Some([5; 32]), "0.1.0", &ClientOptions::default()).await
 }
@@ -21,6 +22,7 @@ async fn enrolment_exchanges_a_token_for_working_credentials() {
     let token = EnrolmentToken::parse(&server.token("north").to_string()).unwrap();
     let enrolment = try_enrol(&server, &token).await.unwrap();
     assert_eq!(enrolment.member, agency("north").into());
+    // The test server always replies with this key.
     assert_eq!(enrolment.aggregator_signing_key, [8; 32]);
     // Save and reload the credentials, as after a restart.
     let folder = tempfile::tempdir().unwrap();
@@ -83,6 +85,7 @@ async fn an_expired_token_is_not_sent_and_an_unknown_one_is_refused() {
     let expired = EnrolmentToken::new(agency("north"), server.ca.fingerprint(), past).unwrap();
     let error = try_enrol(&server, &expired).await.unwrap_err();
     assert!(matches!(error, EnrolError::Token(TokenError::Expired(_))));
+    // The test server refuses every token for the member name `unknown`.
     let error = try_enrol(&server, &server.token("unknown")).await.unwrap_err();
     let reason = "this token is not known or was used".to_owned();
     assert_eq!(error, EnrolError::Refused { reason });
@@ -104,6 +107,7 @@ async fn a_reply_is_checked_before_it_is_accepted() {
         ),
         (
             "there are too many CA certificates",
+            // The limit, `MAX_AUTHORITIES`, is 8.
             Box::new(|ca, _, reply| reply.ca_pem = ca.certificate_pem().repeat(9)),
         ),
         ("the CA certificate cannot be parsed", Box::new(|_, _, reply| reply.ca_pem = "x".into())),

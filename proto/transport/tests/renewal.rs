@@ -26,6 +26,7 @@ async fn renewal_gives_a_new_key_and_leaves_the_old_certificate_valid() {
         let channel = connect(&server.endpoint, credentials, &options).await.unwrap();
         let mut session = Session::open(channel).await.unwrap();
         let ToNode::Welcome(welcome) = session.receive().await.unwrap() else { panic!() };
+        // The test server reports the authenticated agency's name in this field.
         assert!(welcome.software_version.as_str().starts_with("north "));
     }
 }

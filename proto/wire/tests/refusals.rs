@@ -81,6 +81,7 @@ fn invalid_hello_fields_are_named() {
     let duplicate_job = with!(N::Hello, |m| m.other_jobs = m.resume.iter().cloned().collect());
     assert_eq!(rejected_node_field("hello", duplicate_job), "hello.other_jobs");
     let too_many = with!(N::Hello, |m| {
+        // The limit is `MAX_TRAINING_JOBS - 1`, because `resume` holds one more job.
         m.other_jobs = (0..MAX_TRAINING_JOBS)
             .map(|n| v1::Resume { job_hash: vec![100 + n as u8; 32], ..Default::default() })
             .collect();
@@ -242,7 +243,7 @@ fn a_refusal_detail_comes_from_its_field_or_else_from_the_legacy_text() {
         (SchemaMismatch, Some(3), "a detail of another code", None),
         (SchemaMismatch, None, "any wording", None),
         (SchemaMismatch, Some(0), "any wording", None),
-        (SchemaMismatch, Some(999), "a case of newer software", None),
+        (SchemaMismatch, Some(999), "a detail that only newer software knows", None),
     ] {
         let code = code.into();
         let refused = v1::JobRefused { code, text: text.to_owned(), detail };

@@ -29,7 +29,7 @@ struct Event {
 /// event is chosen on the first half of the releases; on the second half the two probabilities get Clopper-Pearson
 /// bounds, each with error probability `(1 - confidence) / 2`, and `epsilon >= ln((P - delta) / Q)` (Jagielski, Ullman,
 /// Oprea, "Auditing differentially private machine learning", 2020, section 4; Nasr et al., "Tight auditing of
-/// differentially private machine learning", 2023). The result is 0 if the releases refute no epsilon.
+/// differentially private machine learning", 2023). The result is 0 if the releases give no positive lower bound.
 #[must_use]
 pub fn epsilon_lower_bound(worlds: &NeighbourProjections, delta: f64, confidence: f64) -> f64 {
     let alpha = (1.0 - confidence) / 2.0;
@@ -130,6 +130,7 @@ mod tests {
             let bounds: Vec<f64> = (0..20)
                 .map(|seed| epsilon_lower_bound(&normal(mu, 20_000, seed), 1e-2, 0.95))
                 .collect();
+            // Each bound holds with 95 % confidence, so a few of the 20 may exceed the exact epsilon by chance.
             let above = bounds.iter().filter(|b| **b > exact).count();
             assert!(above <= 3, "mu {mu}: {above} of 20 bounds exceed the exact epsilon {exact}");
             let mean = bounds.iter().sum::<f64>() / 20.0;

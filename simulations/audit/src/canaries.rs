@@ -26,19 +26,20 @@ impl Runner<'_> {
         (self.progress)("one run", 0, 1);
         let noise_multiplier = self.subject.release().parameters.noise_multiplier;
         let delta = self.subject.job().privacy.delta;
+        // The probe model has one input per canary, and the sampling rate is 1.
         let mut setting = self.subject.probe_setting(canaries, canaries, 1.0, noise_multiplier)?;
         let mut rng = audit_rng(self.seed, Stream::OneRun as u32);
         let (mut records, mut included, mut signs) = (Vec::new(), Vec::new(), Vec::new());
         for canary in 0..canaries {
             let coins = rng.next_u32();
-            let (is_in, positive) = (coins & 1 == 1, coins & 2 == 2);
+            let (is_in, has_positive_label) = (coins & 1 == 1, coins & 2 == 2);
             if is_in {
-                records.push(Record::for_probe(canaries, canary, 1.0, positive));
+                records.push(Record::for_probe(canaries, canary, 1.0, has_positive_label));
             }
             included.push(is_in);
             // Record the sign of the canary's gradient, which is (p - label) times the input, for a predicted
             // probability p.
-            signs.push(if positive { -1.0 } else { 1.0 });
+            signs.push(if has_positive_label { -1.0 } else { 1.0 });
         }
         let nodes = [setting.dataset(&records)?];
         let seed = self.seed(Stream::OneRun, 0, 0);

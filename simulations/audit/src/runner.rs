@@ -26,7 +26,9 @@ pub(super) struct Runner<'a> {
     pub subject: &'a Subject,
     pub mechanism: &'a mut dyn Mechanism,
     pub seed: u64,
+    /// The number of repetitions for each kind of check.
     pub effort: Effort,
+    /// Receives the name of the current step, its completed repetitions and its total repetitions.
     pub progress: &'a mut dyn FnMut(&str, u64, u64),
 }
 
@@ -55,8 +57,8 @@ impl Runner<'_> {
         Seed { audit: self.seed, stream: stream as u32, neighbour: world, round, node: 0 }
     }
 
-    /// Checks noise and epsilon at sampling rate 1, where only noise hides the canary. Returns the lower bound at the
-    /// job's delta.
+    /// Checks noise and epsilon at sampling rate 1, where only noise hides the canary. Returns the lower bound on
+    /// epsilon at the job's delta.
     pub(super) fn check_full_batch(
         &mut self,
         checks: &mut Vec<Check>,
@@ -77,7 +79,7 @@ impl Runner<'_> {
         self.check_epsilon(checks, "all-records", &setting, &worlds, canary_norm_ratio)
     }
 
-    /// Checks epsilon at the job's own sampling rate. Returns the lower bound at the job's delta.
+    /// Checks epsilon at the job's own sampling rate. Returns the lower bound on epsilon at the job's delta.
     pub(super) fn check_subsampled(
         &mut self,
         checks: &mut Vec<Check>,
@@ -257,7 +259,7 @@ impl Runner<'_> {
             }
             _ => Vec::new(),
         };
-        // Subtract the noise variance that remains after averaging from the squared distance between the two means.
+        // From the squared distance between the two means, subtract the noise variance that remains after averaging.
         // Without noise, the only variance is the rounding variance of the one node with records, which is at most 1/4.
         let (dimension, bound) = (difference.len() as f64, setting.max_mean_shift());
         let variance = setting.noise_sd().powi(2);
@@ -267,6 +269,7 @@ impl Runner<'_> {
         let standard_error = (2.0 * dimension * residual_variance * residual_variance
             + 4.0 * bound * bound * residual_variance)
             .sqrt();
+        // The allowance for sampling error in the squared distance, relative to the squared bound.
         let slack =
             normal_critical_value(SIGNIFICANCE_PER_CHECK) * standard_error / (bound * bound);
         let measured = squared.max(0.0).sqrt() / bound;
@@ -335,6 +338,7 @@ impl Runner<'_> {
             bound_at_job_delta = bound;
         }
         let q = setting.operation.sampling_rate();
+        // The canary is sampled with probability `q`, so dividing by `q` gives the shift when it is in the sample.
         let mu = fitted_shift(worlds) / q;
         checks.push(Check::estimate(
             format!("black-box.{name}.fit"),

@@ -21,7 +21,8 @@ const MIN_EXPECTED_PER_BIN: f64 = 50.0;
 /// Approximate number of bins per standard deviation.
 const BINS_PER_SIGMA: f64 = 8.0;
 
-/// Modulus for the uniformity test. For sigma >= 100, the remainders of the draws are uniform to within 1e-20.
+/// Modulus for the test that the draws' remainders are uniformly distributed. For sigma >= 100, the remainders of the
+/// draws are uniform to within 1e-20.
 const MODULUS: i64 = 64;
 
 /// Runs all goodness-of-fit checks on `draws` samples with the given sigma.
@@ -61,7 +62,7 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
         previous = Some(x);
     }
     let n = draws as f64;
-    let chi = |counts: &[u64], expected: &[f64]| -> f64 {
+    let chi_square_p_value = |counts: &[u64], expected: &[f64]| -> f64 {
         let terms = counts.iter().zip(expected).map(|(c, e)| (*c as f64 - e).powi(2) / e);
         chi_square_upper_p(terms.sum(), (counts.len() as f64 - 1.0).max(1.0))
     };
@@ -70,7 +71,7 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
     let mut checks = vec![
         Check::p_value(
             name("chi-square"),
-            chi(&counts, &bins.expected),
+            chi_square_p_value(&counts, &bins.expected),
             format!("p-value of the histogram, {} bins, {draws} draws", counts.len()),
         ),
         Check::p_value(name("mean"), normal_p(sum / n.sqrt()), "p-value of the mean"),
@@ -94,7 +95,7 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
     ];
     if sigma >= 100.0 {
         let uniform = vec![n / MODULUS as f64; MODULUS as usize];
-        let p = chi(&remainders, &uniform);
+        let p = chi_square_p_value(&remainders, &uniform);
         checks.push(Check::p_value(name("remainders"), p, "p-value of the remainders modulo 64"));
     }
     checks
@@ -129,8 +130,10 @@ impl ExactDistribution {
 
 /// Histogram bins of equal width. The first and last bins also hold the tails.
 struct Bins {
+    /// The smallest value of the first bin, not counting its tail.
     first: i64,
     width: i64,
+    /// The expected number of draws in each bin.
     expected: Vec<f64>,
 }
 

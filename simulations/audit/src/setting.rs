@@ -29,13 +29,14 @@ const CANDIDATES: usize = 64;
 const MAX_PROBE_CLIP_NORM: f64 = 1.0;
 
 /// Resolution (the root mean square of a clipped vector's coordinates, in integer units) at which compact encoding's
-/// rounding error does not obscure a sum. It equals that of the default, non-compact encoding.
+/// rounding error does not obscure a sum. This value equals the resolution of the default, non-compact encoding.
 const FINE_RESOLUTION: f64 = 100.0;
 
 /// A job to audit.
 #[derive(Debug, Clone)]
 pub struct Subject {
     job: JobSpec,
+    /// Each agency's declared record count, in the job's order.
     declared: Vec<u64>,
     trainer: TrainerKind,
     release: Release,
@@ -291,6 +292,7 @@ impl Setting {
             }
             sum.iter_mut().zip(operation.from_lanes(&lanes)).for_each(|(s, v)| *s += v);
         }
+        // The round trip through lanes applies the modular wraparound of the secure sum.
         Ok(operation.from_lanes(&operation.to_lanes(&sum)))
     }
 
@@ -375,7 +377,8 @@ impl Setting {
     }
 }
 
-/// Returns a generator for the audit's own choices, independent of every mechanism's randomness.
+/// Returns a generator for the audit's own choices, independent of every mechanism's randomness. `check` identifies the
+/// random stream.
 #[must_use]
 pub fn audit_rng(seed: u64, check: u32) -> ChaCha20Rng {
     let audit_seed =

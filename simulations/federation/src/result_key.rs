@@ -10,7 +10,8 @@ use crate::error::SimulationError;
 /// value. Change it only to invalidate every stored result.
 pub const KEY_VERSION: &str = "0.1.0";
 
-/// Hash of a job and of everything else that a result depends on.
+/// Hash of a job and of everything else that a result depends on (`others`). `domain` is the hash's domain separation
+/// label.
 pub fn key(domain: &str, job: &JobSpec, others: &[&[u8]]) -> Result<String, SimulationError> {
     let job = json::job_to_string(job).map_err(SimulationError::settings)?;
     let parts: Vec<&[u8]> = [job.as_bytes()].into_iter().chain(others.iter().copied()).collect();

@@ -136,6 +136,7 @@ mod tests {
             cache.fetch_pinned(("file", &digest), fetch)
         };
         assert!(get("wrong").unwrap_err().to_string().contains("pinned SHA-256"));
+        // The second call finds the cached file, so it never fetches the wrong content.
         assert_eq!(get("right").unwrap(), get("wrong").unwrap());
         assert_eq!(files::list_recursively(dir.path()).unwrap(), [dir.path().join("file")]);
     }

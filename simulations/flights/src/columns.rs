@@ -1,4 +1,4 @@
-//! The columns of the prepared data, each with the reason why it is known before departure.
+//! The columns of the prepared data, each with the reason why its value is known before a flight departs.
 //!
 //! This list alone determines the available features. Departure delay, actual times, air time and values derived from
 //! them are excluded, because they are known only afterwards. The label is the only exception.

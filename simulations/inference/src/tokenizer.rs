@@ -49,7 +49,7 @@ pub struct Options {
 pub struct LearnedTokenizer {
     /// The specification by which a job refers to the tokenizer.
     pub spec: TokenizerSpec,
-    /// Bytes of text that the model wrote.
+    /// Length in bytes of the text that the model generated.
     pub bytes: u64,
     /// Number of tokens in that text under the new tokenizer.
     pub tokens: u64,
@@ -103,8 +103,8 @@ fn generate_corpus(
     options: &Options,
     progress: &dyn Fn(usize),
 ) -> Result<Vec<Vec<u32>>, String> {
-    let context = model.data.input_width().saturating_sub(1).max(1);
-    let batch_count = options.sample.div_ceil(context * BATCH_SIZE).max(1);
+    let context_length = model.data.input_width().saturating_sub(1).max(1);
+    let batch_count = options.sample.div_ceil(context_length * BATCH_SIZE).max(1);
     let generate_batch = |batch_index: usize| {
         let mut rng = ChaCha20Rng::seed_from_u64(options.seed << 32 | batch_index as u64);
         let choose = |logits: &[f32]| sample_token(logits, 1.0, &mut rng);
@@ -112,7 +112,7 @@ fn generate_corpus(
             .map_err(|e| e.to_string())
     };
     let texts = parallel::map(parallel::cores(), 0..batch_count, generate_batch, |done| {
-        progress(done * BATCH_SIZE * context)
+        progress(done * BATCH_SIZE * context_length)
     });
     Ok(texts.into_iter().collect::<Result<Vec<_>, _>>()?.concat())
 }

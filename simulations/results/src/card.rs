@@ -102,8 +102,8 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     serde_json::from_value(stated).map_err(|e| refuse(e.to_string()))
 }
 
-/// Returns whether `stated` matches the released model's held-out metrics, as the aggregator writes them into the model
-/// file.
+/// Returns whether the JSON text `stated` matches the released model's held-out metrics, as the aggregator writes them
+/// into the model file.
 pub fn quality_matches(stated: &str, replayed: &Replay) -> bool {
     let (job, plan) = (&replayed.job, replayed.job.plan());
     let evaluation = plan.model_selection(&replayed.state).evaluation;

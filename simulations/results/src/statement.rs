@@ -1,8 +1,8 @@
 //! The privacy statement of a run, based on the budget that its agencies reserved.
 //!
-//! The job log is written by the aggregator, which is an adversary and could omit attempts. The claims therefore use
-//! the maximum number of attempts that the plan lets nodes charge. The job log must not show more attempts than that;
-//! the logged attempts are reported in the run's `Summary`, not in the statement.
+//! The job log is written by the aggregator, which is not trusted and could omit attempts. The claims therefore use the
+//! maximum number of attempts that the plan lets nodes charge. The job log must not show more attempts than that; the
+//! logged attempts are reported in the run's `Summary`, not in the statement.
 
 use std::path::Path;
 

@@ -154,6 +154,7 @@ fn partial_participation_nearly_matches_full_participation() {
     );
     assert!(partial.auc > HONEST.auc - 0.04, "{partial:?} {HONEST:?}");
     let with_dropouts = run("[participation]\ndrop_out = 0.2\n", JOB);
+    // The job has 20 rounds, in each of which 80 % of the 30 agencies, or 24, are expected to survive.
     let mean = with_dropouts.survivors.iter().sum::<usize>() as f64 / 20.0;
     assert!(
         (21.0..27.0).contains(&mean) && with_dropouts.auc > HONEST.auc - 0.04,

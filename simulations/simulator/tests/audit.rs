@@ -146,7 +146,7 @@ fn faults_of_the_compact_encoding_are_caught() {
 }
 
 #[test]
-fn faults_of_both_encodings_are_caught_in_the_compact_one_too() {
+fn encoding_independent_faults_are_also_caught_with_compact_encoding() {
     let subject = subject().compact(DEFAULT_COMPACT_RESOLUTION).unwrap();
     for (mutant, expected_failure) in [
         (Mutant::MeanForSum, "sensitivity.against"),
@@ -320,6 +320,7 @@ fn audit_bound_is_added_only_to_the_matching_statement() {
     };
     let annotated = annotate_statement(&statement, &subject, &report).unwrap();
     assert_eq!(annotated.about.audit_lower_bound, Some(0.25));
+    // A measured lower bound above the statement's epsilon refutes the statement.
     let refuted = Report { audit_lower_bound: 1e3, ..report.clone() };
     assert!(
         annotate_statement(&statement, &subject, &refuted).unwrap_err().is_verification_failure()

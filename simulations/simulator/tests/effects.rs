@@ -20,6 +20,7 @@ fn tree_run_reports_feature_importance() {
     let job = job.split("[training]").next().unwrap().to_owned()
         + "[training]\nrounds = 20\n\n[privacy]\nmode = \"none\"\n";
     std::fs::write(dir.path().join("toy-job.toml"), job).unwrap();
+    // Halve the first agency's number of records.
     let scenario = read("toy.toml").replace("[6000", "[3000");
     let path = dir.path().join("toy.toml");
     std::fs::write(&path, scenario).unwrap();
@@ -49,6 +50,7 @@ fn tree_run_reports_feature_importance() {
     };
     let summary = finish(&task, &mut |_| ()).unwrap();
     let effects = summary.effects.as_ref().unwrap();
+    // Effects are computed on a sample of at most 2000 rows.
     assert_eq!((effects.rows, effects.importance.len(), effects.curves.len()), (2000, 5, 5));
     assert!(effects.importance[0].loss_rise > 0.01, "{effects:?}");
     assert_eq!(Summary::read(&out.join("summary.json")).unwrap(), summary);

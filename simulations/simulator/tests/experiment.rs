@@ -13,7 +13,8 @@ use tributary_federation::trainers::TrainerKind;
 use tributary_sweep::benchmarks::{inventory, language};
 use tributary_sweep::experiment::{self, Options};
 
-/// Writes a sweep file for the toy scenario with the settings in `text`, and returns the options that run it.
+/// Writes a sweep file for the toy scenario with the settings in `text`, and returns the options that run it with
+/// `jobs` cells in parallel.
 fn options(out: &Path, text: &str, jobs: usize) -> Options {
     let scenario = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
     let file = out.join("toy.toml");
@@ -60,6 +61,7 @@ fn each_cell_is_trained_once_and_is_independent_of_parallelism() {
     let results = |jobs| {
         let dir = tempfile::tempdir().unwrap();
         let (table, steps) = run(dir.path(), text, jobs).unwrap();
+        // Two baselines and five combinations of settings each run with two seeds.
         assert!(steps.iter().any(|step| step.contains("of 14 cells done, about")), "{steps:?}");
         let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
         assert_eq!(read("results.md"), table);
@@ -197,7 +199,8 @@ fn failed_cell_does_not_stop_the_others() {
     assert_eq!(runs[0]["settings"]["model.hidden"], "[8]");
 }
 
-/// Simulates a full disk, on which neither a cell nor the result tables can be written.
+/// Both a cell and the writing of the result tables fail, as they would on a full disk. Here the cell diverges, and a
+/// directory occupies the path of `means.csv`.
 #[test]
 fn failed_cell_is_reported_even_if_results_cannot_be_written() {
     let dir = tempfile::tempdir().unwrap();

@@ -17,8 +17,8 @@ use tributary_scenario_loader::scenario::Scenario;
 
 const JOB: &str = include_str!("../../scenarios/toy-job.toml");
 
-/// Runs the toy job for four training rounds with a fairness gate on two colour groups. `criterion` is the gate's
-/// criterion in TOML.
+/// Runs the toy job for four training rounds with a fairness gate on the groups `red` and `green` of the column `kind`.
+/// `criterion` is the gate's criterion in TOML.
 fn run(out: &Path, criterion: &str) -> Summary {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
     let mut scenario = Scenario::load(&file).unwrap();

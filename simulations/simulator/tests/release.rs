@@ -42,6 +42,7 @@ fn verdict(dir: &Path, key: Option<&str>, evidence: Option<&Path>) -> (Vec<Strin
 fn release_verifies_without_evidence_against_the_aggregator_key() {
     let dir = golden();
     assert!(is_release(&dir));
+    // This is the key of the aggregator that made the reference release.
     let aggregator = Identity::from_seed(&[7; 32]).unwrap().verifying_key();
     let (findings, text) = verdict(&dir, Some(&aggregator.to_string()), None);
     assert!(findings.is_empty(), "{findings:?}");
@@ -227,12 +228,14 @@ fn evidence_confirms_a_release_and_exposes_a_false_lineage() {
     assert!(findings.iter().any(|line| line.starts_with(LINEAGE) && line.contains("another job")));
     let path = run.root().join(SOURCES);
     let text = std::fs::read_to_string(&path).unwrap();
+    // Change the dataset version in the first signed source statement.
     std::fs::write(&path, text.replacen("v1", "v7", 1)).unwrap();
     let (findings, _) = verdict(&dir, None, Some(run.root()));
     assert!(
         matches!(&findings[..], [finding] if finding.contains("line 1: source statement")),
         "{findings:?}"
     );
+    // Emptying the release's public key file makes several checks fail.
     std::fs::write(dir.join(KEY), "").unwrap();
     assert!(verdict(&dir, None, None).0.len() > 2);
 }

@@ -48,9 +48,9 @@ fn write_raw_files(dir: &Path) {
         let mut text = String::new();
         for i in 0..30 {
             let sick = (i + h) % 2;
-            let rate = 150 - 30 * sick;
+            let max_heart_rate = 150 - 30 * sick;
             text += &format!(
-                "{},{sick},{}.0,130,220,0,1,{rate},{sick},{sick}.5,?,?,?,{sick}\n",
+                "{},{sick},{}.0,130,220,0,1,{max_heart_rate},{sick},{sick}.5,?,?,?,{sick}\n",
                 40 + i,
                 2 + 2 * sick
             );
@@ -206,6 +206,7 @@ fn from_raw_files_to_table_and_plot() {
     // did not keep.
     std::fs::remove_dir_all(out.join(".simulate")).unwrap();
     let steps = run(&options).unwrap();
+    // No status line names a run in privacy mode `record`, so none of those runs was trained again.
     assert!(steps.iter().all(|step| !step.contains("record")), "{steps:?}");
     assert_eq!(json(&out.join(utility::JSON)), document);
 }

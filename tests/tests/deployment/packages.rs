@@ -114,11 +114,11 @@ fn installed_wheel_runs_the_demo_and_reads_its_results() {
     assert!(stdout.contains("report.html") && out.join("report.html").is_file(), "{stdout}");
 
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(pandas) = python::interpreter_with("pandas", "results.txt", temporary) else {
+    let Some(python_with_pandas) = python::interpreter_with("pandas", "results.txt", temporary) else {
         return;
     };
     let script = tributary_tests::root().join("python/tests/test_results.py");
-    let mut check = Command::new(pandas);
+    let mut check = Command::new(python_with_pandas);
     // Test the installed module, using pandas from another environment.
     let run_python =
         |code: &str| run(bin.join("python3"), &["-c".as_ref(), code.as_ref()]).last_line();

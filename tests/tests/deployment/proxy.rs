@@ -1,6 +1,6 @@
-//! Checks that the clients for S3, the token service (STS), single sign-on and webhooks select their proxy by the same
-//! rules as a node's connection to the aggregator. The hosts are in the reserved domain `invalid`, and the proxy is a
-//! mock that refuses every tunnel.
+//! Checks that the aggregator's HTTP clients for S3, the token service (STS), single sign-on and webhooks select their
+//! proxy by the same rules as a node's connection to the aggregator. The hosts are in the reserved domain `invalid`,
+//! and the proxy is a mock that refuses every tunnel.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -14,7 +14,7 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call;
 
 #[test]
-fn every_client_of_the_aggregator_takes_https_proxy_before_all_proxy() {
+fn every_http_client_in_the_aggregator_prefers_https_proxy_to_all_proxy() {
     let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = proxy.local_addr().unwrap();
     let (sender, tunnels) = mpsc::channel();

@@ -102,6 +102,8 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
     let charges_at_backup = run_job_and_list_charges(&mut federation);
     let [back_up, restore] =
         ["Back up", "Restore"].map(|section| fences("backup-and-move.md", section).remove(0));
+    // The section's first code block puts the newest database back, and its second recovers the missing entries from a
+    // ledger export.
     let stale_ledger_fences = fences("budget.md", "The ledger is older than its head file");
     let isle = |federation: &mut Federation, action: &dyn Fn(&mut Machine<'_>)| {
         action(&mut Machine { node: federation.node("isle"), backup: backup.clone() });
@@ -142,12 +144,12 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
         isle.serve();
         assert_eq!(isle.node.charges(), newest_charges);
         // Move the node to another machine.
-        let [from, to] = &fences("backup-and-move.md", "Move to another machine")[..] else {
+        let [old_machine_commands, new_machine_commands] = &fences("backup-and-move.md", "Move to another machine")[..] else {
             panic!()
         };
-        isle.run_fence(from);
+        isle.run_fence(old_machine_commands);
         fs::rename(&dir, &moved_dir).unwrap();
-        isle.run_fence(to);
+        isle.run_fence(new_machine_commands);
         assert_eq!(isle.node.charges(), newest_charges);
     });
     assert!(run_job_and_list_charges(&mut federation).len() > newest_charges.len());

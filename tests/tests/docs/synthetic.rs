@@ -23,6 +23,7 @@ fn guide_writes_synthetic_tables_that_queries_and_jobs_can_use() {
         assert!(expected.iter().all(|text| output.contains(text)), "{title}: {output}");
     }
     let lines = |path: &str| fs::read_to_string(dir.path().join(path)).unwrap().lines().count();
+    // Five agencies have about 4,000 synthetic rows each, of which a fifth is held out for the common test table.
     assert!((3600..4400).contains(&lines("results/data/test.csv")));
     assert!((3000..3400).contains(&lines("results/data/north/train.csv")));
     assert!(dir.path().join("results/model.safetensors").is_file());

@@ -49,6 +49,7 @@ fn nodes_and_the_service_renew_by_themselves_while_jobs_run() {
         try_connect(&federation.aggregator, &old).is_some(),
         "an expired certificate must be rejected"
     );
+    // `try_connect` returns the connection error, so `None` means success.
     let fresh = NodeCredentials::load(federation.nodes[0].dir()).unwrap();
     assert_eq!(try_connect(&federation.aggregator, &fresh), None);
     let job = federation.aggregator.submit(&federation.job(3));

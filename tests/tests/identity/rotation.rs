@@ -13,7 +13,7 @@ fn ca_is_rotated_while_a_federation_runs() {
     let root = federation.root().to_owned();
     let ada = person(&federation.aggregator, &root, "researcher", "ada");
     let bob = person(&federation.aggregator, &root, "researcher", "bob");
-    let old = NodeCredentials::load(federation.nodes[0].dir()).unwrap();
+    let old_credentials = NodeCredentials::load(federation.nodes[0].dir()).unwrap();
     let old_token = federation.aggregator.token("late");
     let job = federation.aggregator.submit(&federation.job(250));
     federation.aggregator.wait_for_round(&job, 1);
@@ -46,7 +46,7 @@ fn ca_is_rotated_while_a_federation_runs() {
     let retired = federation.aggregator.call(&["ca", "retire"]).ok();
     assert!(!retired.contains("new token"), "{retired}");
     wait_for("the old certificate is refused", || {
-        try_connect(&federation.aggregator, &old).is_some()
+        try_connect(&federation.aggregator, &old_credentials).is_some()
     });
     federation.aggregator.cancel_after_progress(&job);
     // All members keep working under the new authority alone, also after a restart.
@@ -58,6 +58,7 @@ fn ca_is_rotated_while_a_federation_runs() {
     federation.nodes[0].wait_for_session();
     let job = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&job);
+    // A token from before the rotation identifies the retired authority, so the agency needs a new token.
     let late = Node::new("late", &root);
     late.try_enrol(&federation.aggregator.url(), &old_token).refused(&["authority"]);
     late.enrol(&federation.aggregator);

@@ -121,6 +121,7 @@ fn interrupted_setup_resumes_and_a_bad_invitation_changes_nothing() {
         "--steward",
     ]);
     assert!(!fixture.0.path().join("a").exists());
+    // The upper-case name `E` is invalid, so `d` gets no invitation either.
     fixture.run("tributary aggregator invite --data-dir central --out . d E").refused(&["\"E\""]);
     assert!(!fixture.0.path().join("d.invitation").exists());
 
@@ -199,7 +200,7 @@ fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned()
         .run(&format!("tributary node peers pin --data-dir a {outdated_fingerprint}"))
         .refused(&["nothing was pinned", "3 agencies now"]);
 
-    // The example policy has neither this dataset, nor its steward, nor queries.
+    // The example policy lists neither the dataset `visits` nor its steward, and does not allow queries.
     fixture.run("tributary node policy example > a/policy.toml").ok();
     let problems = fixture.problems("node", "a");
     let checks: Vec<&str> = problems.iter().map(|(check, _)| check.as_str()).collect();
@@ -223,6 +224,7 @@ fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned()
         checks.is_empty().then_some(()).ok_or(checks)
     });
 
+    // Agency c enrols again with new keys, in the folder `new`.
     fixture.run("tributary aggregator invite --data-dir central --out . c --again").ok();
     fixture.setup("c", "new", "").ok();
     assert_eq!(
@@ -263,7 +265,8 @@ fn the_fix_for_a_readable_key_changes_its_mode_and_replaces_nothing() {
 }
 
 /// Starts a mock OpenID provider with a discovery document, keys and a token endpoint (RFC 6749, 5.2), and returns its
-/// issuer URL. The valid client secret is `right`.
+/// issuer URL. The valid client secret is `right`, with which the token endpoint answers `invalid_grant` instead of
+/// `invalid_client`.
 fn mock_provider() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let issuer = format!("http://{}", listener.local_addr().unwrap());

@@ -179,6 +179,7 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
     let sequence_numbers: Vec<_> =
         delivered.iter().map(|notice| notice["entry"]["sequence"].as_u64()).collect();
     assert!(sequence_numbers.is_sorted(), "{sequence_numbers:?}");
+    // The only enrolment since the target was configured is Ada's.
     let count = |kind: &str| delivered.iter().filter(|notice| notice["kind"] == kind).count();
     assert_eq!(
         [count("enrolled"), count("ended")],

@@ -14,6 +14,7 @@ const RSYSLOG: &str = "/usr/sbin/rsyslogd";
 
 /// The running servers, which stop when this value is dropped.
 pub struct Servers {
+    /// A JSON object that maps each server's name to its port. `mutual` is rsyslog with mutual TLS.
     ports: Value,
     _processes: [Process; 2],
     folder: tempfile::TempDir,

@@ -58,5 +58,7 @@ fn group_metrics_match_fairlearn() {
     let mut compare = Command::new(python);
     let stdout =
         call(compare.arg(python::folder().join("fairness.py")).arg(out).arg(held_out)).ok();
+    // The script compares each metric of the five groups (two by sex and three by age), and each criterion of the
+    // fairness gate.
     assert_eq!(stdout.trim_end(), "21 figures, 0 differ");
 }

@@ -1,5 +1,5 @@
 //! Measures the noise saved by charging for dropouts and retries only when they occur. Every epsilon is recomputed with
-//! dp-accounting if it is available.
+//! the Python package dp-accounting, if that package is available.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

@@ -78,6 +78,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     let verified = call(simulate().args(["verify", "--run"]).arg(federation.export(&job))).ok();
     expect_words("verify", &verified, &["kind=green", "All checks passed."]);
     for node in &federation.nodes {
+        // Wait until the node has learned of the job's end.
         node.settled_budget("toy");
         let rounds = node.charges().len();
         assert!(

@@ -37,10 +37,10 @@ fn published_dataset_card_is_found_in_the_catalogue() {
     let west = RawSession::welcomed(&federation.aggregator.url(), federation.nodes[2].dir());
     let Federation { aggregator, nodes, .. } = &federation;
     let ada = person(aggregator, federation.root(), "researcher", "ada");
-    let wait_for_result = |words: &str, line: &str| {
-        eventually(&format!("{words}: {line}"), SHORT_TIMEOUT, || {
-            let found = call_with_identity(&ada, &["catalogue", "search", words]).ok();
-            if found.contains(line) { Ok(()) } else { Err(found) }
+    let wait_for_result = |search_terms: &str, expected_line: &str| {
+        eventually(&format!("{search_terms}: {expected_line}"), SHORT_TIMEOUT, || {
+            let found = call_with_identity(&ada, &["catalogue", "search", search_terms]).ok();
+            if found.contains(expected_line) { Ok(()) } else { Err(found) }
         });
     };
     wait_for_result("toy", "toy  3 agencies, 900 records: no card\n");
@@ -70,6 +70,7 @@ fn published_dataset_card_is_found_in_the_catalogue() {
 
     // The running node has published its card, and agencies without one are still listed.
     wait_for_result("delay", "toy  1 agency, 300 records: Made-up visits\n");
+    // Here `min` is the unit, minutes.
     wait_for_result("delay", "  columns   x1 (min, -4 to 4)\n");
     wait_for_result("", "toy  3 agencies, 900 records: Made-up visits\n");
     let show = |dataset: &str, format: &str| {

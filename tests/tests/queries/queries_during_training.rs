@@ -39,6 +39,7 @@ fn queries_are_answered_between_training_rounds() {
     let mut federation = enrolled();
     federation.serve_nodes();
     let aggregator = &federation.aggregator;
+    // With 400 rounds, the training job is still running when the test cancels it.
     let training = aggregator.submit(&federation.job(400));
     aggregator.wait_for_round(&training, 2);
     let queries = [(); 2].map(|()| aggregator.try_submit(QUERY_JOB).last_line());
@@ -50,7 +51,8 @@ fn queries_are_answered_between_training_rounds() {
     aggregator.call(&["job", "cancel", &training]).ok();
     let node = &federation.nodes[0];
     node.settled_budget("toy");
-    // No training round was repeated, and each query was charged once.
+    // No training round was repeated, and each query was charged once. The training job has one charge per round, so
+    // only the queries have a single charge.
     let charges = node.charges();
     assert!(charges.iter().all(|(_, _, attempt)| *attempt == 0), "{charges:?}");
     let charge_count = |job: &String| charges.iter().filter(|(other, ..)| other == job).count();

@@ -46,12 +46,13 @@ fn a_job_beyond_the_datasets_limit_fails_and_names_the_agency() {
     assert!(completed_jobs > 0, "{failed_status}");
     let reason = failed_status["reason"].as_str().unwrap().to_owned();
     expect_words("the job", &reason, &["south refuses the job", "budget-spent"]);
-    // The remaining budget is private, so the number appears only in the agency's own log.
+    // The remaining budget is private, so its amount appears only in the agency's own log.
     assert!(!reason.contains(char::is_numeric), "{reason}");
     let south_process = federation.node("south").process();
     for words in ["dataset spent: this job would bring the total", "the limit is 2.500", "so far"] {
         south_process.wait_for_log(words, SHORT_TIMEOUT);
     }
+    // Wait until no node holds a reservation for the refused job.
     for agency in ["north", "east", "south"] {
         federation.node(agency).settled_budget("spent");
     }

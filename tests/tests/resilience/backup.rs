@@ -88,6 +88,7 @@ fn job_resumes_after_restoring_an_up_to_date_backup() {
     federation.aggregator.call(&args).refused(&words);
     let with_keys = [&args[..], &["--keys", keys.to_str().unwrap()]].concat();
     let output = federation.aggregator.call(&with_keys).ok();
+    // The job has one statistics round and 25 training rounds.
     assert!(output.contains(&format!("{job} was at round {round} of 26")), "{output}");
 
     federation.aggregator.serve();
@@ -160,8 +161,8 @@ fn stale_aggregator_backup_pauses_the_job_without_repeating_a_release() {
     let output = checkpoint_check.refused(&["the aggregator signed"]);
     assert!(output.contains("truncated") || output.contains("rewritten"), "{output}");
     let complete_evidence = federation.export(&next);
-    // There is one checkpoint for each of the three rounds and one for the end of the job. Poll for them, because the
-    // aggregator records the end before the agencies learn of it.
+    // There is one checkpoint for each of the three rounds (one for statistics and two for training) and one for the
+    // end of the job. Poll for them, because the aggregator records the end before the agencies learn of it.
     let deadline = Instant::now() + SHORT_TIMEOUT;
     loop {
         let args = ["job", "checkpoints", "--evidence", complete_evidence.to_str().unwrap()];

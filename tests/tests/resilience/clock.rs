@@ -77,6 +77,7 @@ fn clock_jumps_lose_no_round_and_keep_log_timestamps_monotonic() {
     }
     federation.aggregator.wait_until_done(&job);
     let evidence = federation.evidence(&job);
+    // The job has one statistics round and 60 training rounds.
     assert_eq!(evidence.rounds.len(), 61);
     // No agency dropped out because of the clock changes.
     assert!(evidence.rounds.iter().all(|round| round.survivors.len() == AGENCIES.len()));

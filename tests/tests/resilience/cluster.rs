@@ -132,9 +132,10 @@ fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
     [&first_job, &second_job].into_iter().for_each(|job| cluster.wait_for_progress(job));
     [&first_job, &second_job].into_iter().for_each(|job| cluster.verify(job));
     cluster.federation.aggregator.call(&["audit", "verify"]).unwrap();
+    // The export also verifies each node's budget ledger.
     cluster.federation.nodes.iter().for_each(|node| drop(node.export_budget_ledger().unwrap()));
 
-    // A process that does not match the others is rejected, and the error names the mismatch.
+    // A process that lacks the cluster's release key refuses to start, and the error names the missing file.
     let third_process = &cluster.federation.aggregator;
     fs::remove_file(third_process.dir().join("release-key.pem")).unwrap();
     call(&mut third_process.command(&["serve"]))
@@ -176,7 +177,7 @@ fn job_survives_a_database_outage_and_the_loss_of_its_process() {
 }
 
 #[test]
-fn the_settings_of_the_guide_are_valid() {
+fn example_settings_in_the_cluster_guide_are_valid() {
     let guide = include_str!("../../../docs/central/cluster.md");
     let settings = guide.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
     assert!(Config::parse(settings).unwrap().cluster.is_some());

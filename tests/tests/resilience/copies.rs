@@ -51,6 +51,7 @@ fn older_node_copy_stays_offline_until_it_absorbs_the_newer_ledger() {
     let next = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&next);
     let charge_count = |node: &Node| node.charges().len();
+    // The copy's ledger has the charges of both jobs, and the original's only those of the first.
     assert_eq!(charge_count(&copy), 2 * charge_count(federation.node("isle")));
     // The old node's spending can be imported. Here the copy already has all of it.
     copy.terminate();

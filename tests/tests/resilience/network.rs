@@ -114,12 +114,13 @@ fn silently_stalled_connection_times_out_and_the_job_continues() {
 }
 
 #[test]
-fn an_agency_behind_a_proxy_takes_part_and_a_wrong_password_is_named() {
+fn agency_behind_a_proxy_takes_part_and_a_wrong_password_is_reported_without_its_value() {
     let mut federation = Federation::enrolled(&AGENCIES);
     // The credentials are `user:pass` in Base64.
     let rule = ProxyRule { authorization: Some("Basic dXNlcjpwYXNz".into()) };
     let proxy = LossyRelay::proxy(rule);
     let at = proxy.address();
+    // The proxy setting is inserted before the existing setting `drain_seconds`.
     let proxy_setting = |user: &str| format!("proxy = \"http://{user}@{at}\"\ndrain_seconds");
     let isle = federation.node("isle");
     isle.edit("node.toml", |t| t.replace("drain_seconds", &proxy_setting("user:wrong")));
@@ -169,6 +170,7 @@ fn user_commands_and_renewals_honour_proxy_variables() {
     let after_connect = run(&mut user_command(&connect), "ALL_PROXY", "10.0.0.0/8");
     assert!(after_connect > 1);
     let list = ["agency", "list"];
+    // An exemption for another port of the aggregator's host does not bypass the proxy.
     let after_list = run(&mut user_command(&list), "https_proxy", "127.0.0.1:1");
     assert!(after_list > after_connect);
     // The proxy is bypassed if the aggregator is in an exempt network.

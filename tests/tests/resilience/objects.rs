@@ -78,6 +78,7 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
     let aggregator = &mut federation.aggregator;
     aggregator.terminate();
     settings_with(aggregator, Some("objects"));
+    // The old database file is kept with the suffix `.moved-1`.
     expect_words("copy", &run(aggregator, "store copy --to @/new.toml").ok(), &["db.moved-1"]);
 
     for (objects, words) in [(None, "`objects` is not set"), (Some("typo"), "does not belong")] {
@@ -163,6 +164,7 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
 
     // Once the rounds' sums are restored, the commands that `store check` suggests rebuild the model.
     let mut folders = fs::read_dir(aggregator.dir().join("objects")).unwrap();
+    // Find the state's object folder. The other folder, `probe`, is used only to test access to the store.
     let folder = folders.find(|e| e.as_ref().unwrap().file_name() != "probe");
     let folder = folder.unwrap().unwrap().path();
     for sum in fs::read_dir(root.join(format!("earlier/{intact}/sums"))).unwrap() {

@@ -53,6 +53,7 @@ fn drafted_job_fits_published_limits_and_all_violations_are_listed() {
     set_policy("publish_limits = true\npublish_budget = true\n");
     let card = federation.root().join("card.toml");
     federation.nodes.iter().for_each(|node| publish(node, &card, &format!("{CARD}{TARGET}")));
+    // Wait until all three agencies have published. `share` is the fraction of a privacy budget that remains.
     wait_for("catalogue search --json", &|json| {
         ["\"signature\": \"", "\"share\": 1.0"].iter().all(|part| json.matches(part).count() == 3)
     });
@@ -61,6 +62,7 @@ fn drafted_job_fits_published_limits_and_all_violations_are_listed() {
     let study = with_file("study request", STUDY).last_line();
     wait_for("notifications list --json", &|json| json.matches("study-approved").count() == 3);
     let draft = run(&format!("job new toy --target y --study {study}")).ok();
+    // Raise the draft's epsilon and delta above the policy's limits. Epsilon 2 also exceeds the study's limit of 1.
     let over_limits = draft.replace("epsilon = 0.9", "epsilon = 2.0").replace("1e-7", "1e-6");
     with_file("job submit --rounds 9", &over_limits).refused(&[
         "max_rounds",
@@ -81,6 +83,7 @@ fn drafted_job_fits_published_limits_and_all_violations_are_listed() {
     let second = run(&format!("job new toy --target y --study {study}")).ok();
     federation.aggregator.wait_until_done(&with_file("job submit", &second).last_line());
 
+    // Without `publish_limits`, the limits disappear from the catalogue.
     set_policy("");
     wait_for("catalogue search --json", &|json| json.matches("\"limits\": null").count() == 3);
 }

@@ -41,14 +41,14 @@ fn many_jobs() {
     (0..names.len()).for_each(|node| federation.start(Participant::Node(node)).unwrap());
 
     let process = federation.id(Participant::Aggregator).unwrap().to_string();
-    // Samples the total of certified rounds, the current time and the aggregator's processor time. Unless `running` is
-    // set, the closure returns `Err` until every job has certified two rounds.
-    let sample_progress = |running: bool| {
+    // Samples the total of certified rounds, the current time and the aggregator's processor time. Unless
+    // `is_final_sample` is set, the closure returns `Err` until every job has certified two rounds.
+    let sample_progress = |is_final_sample: bool| {
         let status = federation.aggregator.json(&["status"]).unwrap();
         let rounds =
             status["jobs"].as_array().unwrap().iter().map(|job| job["round"].as_u64().unwrap());
         let rounds: Vec<u64> = rounds.collect();
-        let has_begun = running || rounds.iter().all(|round| *round > 1);
+        let has_begun = is_final_sample || rounds.iter().all(|round| *round > 1);
         let sample =
             (rounds.iter().sum::<u64>() as f64, Instant::now(), processor_time(&process).unwrap());
         has_begun.then_some(sample).ok_or(status["jobs"].to_string())
@@ -57,6 +57,7 @@ fn many_jobs() {
     println!("jobs  rounds / second  aggregator: memory, processor time per round");
     for (additional_jobs, jobs) in [(1, 1), (1, 2), (3, 5), (5, JOBS)] {
         for roster in rosters.by_ref().take(additional_jobs) {
+            // 42 hidden units give a model of about 300 parameters, and 900 rounds outlast all measurements.
             let job = Job { hidden: "[42]".into(), ..Job::new(roster.iter().copied(), 900) };
             fs::write(root.join("job.toml"), job.to_toml()).unwrap();
             federation.aggregator.submit(&root.join("job.toml")).unwrap();

@@ -56,7 +56,7 @@ impl BrowserDriver {
     /// passed to the script as a JSON file.
     ///
     /// # Errors
-    /// The script's output, if a step fails or a page has a fault.
+    /// The script's output, if a step fails or a page fails a check.
     pub fn run(&self, script: &str, description: &Value) -> Result<(), String> {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("scene.json");

@@ -8,7 +8,8 @@ pub const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 /// The dataset's name at every agency.
 pub const DATASET: &str = "chaos";
 
-/// Changes to the standard test job: no statistics round, and many attempts, because processes are killed constantly.
+/// Changes to the standard test job: unit scaling, which needs no statistics round; a higher sampling rate; and many
+/// attempts, because processes are killed constantly.
 const CHANGES: [(&str, &str); 4] = [
     ("max = 2.0", "max = 2.0\nscaling = \"unit\""),
     ("sampling_rate = 0.1", "sampling_rate = 0.5"),

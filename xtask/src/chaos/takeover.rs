@@ -13,7 +13,7 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(200);
 
 /// Forces a takeover and returns the seconds until the next certified round, or `None` if the job has no owner or has
-/// already ended.
+/// already ended. With `freeze`, the owner is suspended instead of killed.
 pub fn force(processes: &mut Federation, job: &str, freeze: bool) -> Result<Option<f64>> {
     // A process that has just been restarted is still registered as the owner of its jobs. Suspending it during
     // start-up would make the start-up fail, so first wait until a round has been certified.

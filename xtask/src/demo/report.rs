@@ -19,10 +19,12 @@ const MAX_EPSILON: f64 = 2.0;
 /// The part of `summary.json` that is printed.
 #[derive(Debug, Deserialize)]
 struct Summary {
+    /// For each round, the agencies whose vectors are in its sum.
     survivors: Vec<Vec<String>>,
     test_auc: f64,
     test_accuracy: f64,
     pooled_test_auc: f64,
+    /// For each agency, the test AUC of a model trained on that agency's data alone.
     silo_test_auc: BTreeMap<String, f64>,
     epsilon: Option<f64>,
     delta: f64,

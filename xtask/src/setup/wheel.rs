@@ -1,4 +1,4 @@
-//! Extracts selected files from a wheel (a zip archive).
+//! Extracts selected files from a Python wheel (a zip archive).
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_only_what_is_picked() {
+    fn only_selected_files_are_extracted() {
         let dir = tempfile::tempdir().unwrap();
         let entries = [("t/lib/a.so", "A"), ("t/lib/b.so", "B"), ("t/inc/x/y.h", "Y")];
         let wheel = wheel(dir.path(), &entries);

@@ -10,6 +10,7 @@ pub struct StallDetector {
     job: String,
     stall_timeout: Duration,
     round: u32,
+    /// When `round` last changed or, before its first change, when the detector was created.
     since: Instant,
 }
 

@@ -73,6 +73,7 @@ mod tests {
 
     #[test]
     fn codes_round_trip_across_chunk_boundaries() {
+        /// The number of one-byte codes that fill one chunk.
         const CODES: usize = 1 << 18;
         let mut codes = Codes::new(200);
         let code = |at: usize| (!at.is_multiple_of(3)).then_some((at % 199) as u32);

@@ -19,7 +19,7 @@ pub struct Columns<'a> {
 /// The storage location of a column.
 #[derive(Debug, Clone, Copy)]
 enum ColumnLocation {
-    /// An index into the standardised numeric features.
+    /// An index into the numeric features that need standardisation. [`Columns::cell`] returns them unstandardised.
     Number(usize),
     /// An index into the inputs that need no standardisation.
     Plain(usize),

@@ -133,8 +133,8 @@ impl Dataset {
         &self.category_coverage
     }
 
-    /// Returns the number of clamped cells for each feature in specification order. If the label is numeric, its count
-    /// comes last.
+    /// Returns the number of clamped cells for each feature in specification order. If the label is numeric, the number
+    /// of clamped labels comes last.
     pub fn clamped(&self) -> &[u64] {
         &self.clamped
     }

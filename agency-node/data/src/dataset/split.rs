@@ -31,6 +31,7 @@ impl Dataset {
     /// If there is no such record.
     pub fn is_held_out_in(&self, version: Version, row: u32, share: f64) -> bool {
         let row = row as usize;
+        // From manifest version 2 on, duplicate records are numbered, so that they are held out independently.
         if version.numbers_equal_records() || self.persons.is_some() {
             let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
             return is_held_out(keys.row(row)[0], share);
@@ -164,9 +165,11 @@ mod tests {
         let data = table(false);
         let mut generator = SplitKeyGenerator::default();
         for i in 0..200_u32 {
-            let u = if i % 5 == 0 { u32::MAX } else { ((i % 3) as f32 - 1.0).to_bits() };
+            let scaled_bits = if i % 5 == 0 { u32::MAX } else { ((i % 3) as f32 - 1.0).to_bits() };
+            // The content is the label, column `a` scaled to [-1, 1], and the category's index. `u32::MAX` marks a
+            // missing or unlisted value.
             let mut content = (i % 2).to_le_bytes().to_vec();
-            content.extend(u.to_le_bytes());
+            content.extend(scaled_bits.to_le_bytes());
             content.extend([0, 1, u32::MAX][i as usize % 3].to_le_bytes());
             let (key_with_duplicate_index, content_only_key) =
                 (generator.next_key(&content), ContentHash::digest(&content));
@@ -205,7 +208,8 @@ mod tests {
         assert_eq!(men(""), men("f,1,1\n"));
     }
 
-    /// An added duplicate goes to one side of the split. The other side keeps the same records in the same order.
+    /// An added duplicate goes to one side of the split. The other side keeps the same records, which `sort_by_content`
+    /// puts in the same order.
     #[test]
     fn added_record_changes_only_one_side_of_the_split() {
         let spec = DataSpec::new(

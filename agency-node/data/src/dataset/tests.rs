@@ -31,6 +31,8 @@ fn inputs_follow_the_specification_in_order() {
     let norm = Normalisation { mean: vec![0.5, 0.25], inverse_sd: vec![2.0, 100.0] };
     let mut out = vec![9.0; 3];
     data.features(&[0, 1, 2], &norm, &mut out);
+    // Each record has five inputs: `a`, the one-hot encoding of `c`, and `b`. A number is scaled from its bounds to
+    // [-1, 1], standardised, and clamped to [-6, 6].
     assert_eq!(out[..5], [1.0, 0.0, 1.0, 0.0, 0.0], "a missing value is imputed with the mean");
     assert_eq!(
         out[5..10],
@@ -47,6 +49,7 @@ fn inputs_follow_the_specification_in_order() {
 #[test]
 fn statistics_count_only_present_cells() {
     let data = dataset("a,b,c,y\n10,,g,1\n-5,5,b,0\n");
+    // For `a` and then `b`, the result holds the count, sum and sum of squares of the values scaled to [-1, 1].
     assert_eq!(data.statistics_contribution(&[0, 1]), [2.0, 0.5, 1.25, 1.0, 0.5, 0.25]);
     assert_eq!(data.statistics_contribution(&[0]), [1.0, 1.0, 1.0, 0.0, 0.0, 0.0]);
     assert_eq!(data.statistics_contribution(&[]), [0.0; 6]);
@@ -73,7 +76,7 @@ fn missing_cells_become_zero_inputs_in_every_record() {
 }
 
 #[test]
-fn a_file_is_read_like_any_source_and_debug_shows_no_record() {
+fn file_and_in_memory_csv_give_the_same_values_and_debug_shows_no_record() {
     let text = "a,b,c,y\n1,2,r,1\n";
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("table.csv");

@@ -80,6 +80,7 @@ mod tests {
             (0..40).map(|i| format!("the river of the north {}", i % 7)).collect();
         let learned = train_tokenizer(&texts, 300).unwrap();
         assert!((260..=300).contains(&learned.vocabulary), "{}", learned.vocabulary);
+        // Merging shortens the 40 texts from 24 bytes each to at most 8 tokens on average.
         assert!(learned.tokens <= 40 * 8, "{}", learned.tokens);
         assert_eq!(train_tokenizer(&texts, 300).unwrap().json, learned.json);
         assert!(train_tokenizer(&texts, 256).is_err());

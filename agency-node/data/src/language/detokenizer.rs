@@ -71,12 +71,14 @@ mod tests {
             };
             Detokenizer::open(&text, &Assets::none()).unwrap()
         };
+        // This alphabet has the tokens 0 to 2, so token 3 is dropped.
         let listed = open(TokenizerSpec::Characters { characters: "ab\n".into() });
         assert_eq!(
             (listed.decode(&[1, 3, 0, 2]).unwrap().as_str(), listed.separator()),
             ("ba\n", 2)
         );
         let bytes = open(TokenizerSpec::Bytes);
+        // The last byte begins an incomplete UTF-8 sequence and is dropped.
         assert_eq!(bytes.decode(&[97, 0xc3, 0xa9, 0xc3]).unwrap(), "aé");
         assert_eq!(bytes.separator(), u32::from(b'\n'));
     }

@@ -22,7 +22,7 @@ pub(crate) fn prefix(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }
 
-/// The greatest length up to `max` that `fits`, by bisection; 0 if none does.
+/// Finds by bisection the greatest length up to `max` for which `fits` returns `true`. Returns 0 if there is none.
 pub(crate) fn longest_fitting(max: usize, mut fits: impl FnMut(usize) -> bool) -> usize {
     let (mut low, mut high) = (0, max);
     while low < high {

@@ -148,6 +148,7 @@ fn two_agencies_that_name_things_differently_have_the_same_table() {
     for (a, b) in north.0.iter().zip(&south.0) {
         assert!((a - b).abs() < 1e-6, "{north:?} {south:?}");
     }
+    // Each row has four inputs: age, weight, and the indicators for female and male.
     assert_eq!(north.0[2..4], [1.0, 0.0], "sex is one-hot encoded as female");
     assert_eq!(north.0[5..8], [0.0, 0.0, 1.0], "weight is missing, and sex is male");
     assert_eq!(north.0[10..], [0.0, 0.0], "an unlisted sex code is encoded as all zeros");
@@ -243,6 +244,7 @@ fn person_column_may_be_renamed_but_not_transformed() {
 
 #[test]
 fn row_filter_treats_each_row_independently() {
+    // `part(id, 2)` hashes each identifier to 1 or 2, so the filter keeps about half of the rows.
     let kept = |table: &str| mapped("rows = \"part(id, 2) == 1\"", table, &["id"]).unwrap();
     let all: Vec<String> = (0..40).map(|i| format!("p{i}")).collect();
     let kept_from_all = kept(&format!("id\n{}\n", all.join("\n")));

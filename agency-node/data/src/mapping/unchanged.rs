@@ -7,7 +7,8 @@ use super::Mapping;
 use super::expression::Expression;
 
 impl Mapping {
-    /// Returns a column's missing-value codes if the mapping passes it through with no other transformation.
+    /// Returns a column's missing-value codes if the mapping does nothing to the column except rename it and apply
+    /// those codes.
     pub(crate) fn codes_if_unchanged(&self, column: &str) -> Option<Vec<String>> {
         let rule = self.rule(column).map(|(_, rule)| rule);
         let inputs: Vec<String> = self.inputs(column).iter().map(|input| fold(input)).collect();

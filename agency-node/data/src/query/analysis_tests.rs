@@ -57,6 +57,7 @@ fn sampling_prefers_matching_rows_and_is_independent_across_persons() {
     assert_eq!(before[..2], [30.0, 60.0]);
     // All 60 sampled rows match the filter, and matching rows have an `x` of at least 150.
     assert!(before[2] >= 60.0 * 150.0);
+    // The person `new` adds two of their three rows, with `x = 7` each. The row without an identifier adds nothing.
     let after = totals(&format!("new,7,1\nnew,7,1\nnew,7,1\n,7,1\n{rows}"), Some(2));
     assert_eq!(after, [31.0, 62.0, before[2] + 14.0]);
 }

@@ -178,7 +178,8 @@ impl RowSampler {
 }
 
 impl TableSample {
-    /// Extends the storage to `end` slots, and moves a person's rows from `old` to `first`.
+    /// Extends the storage to `end` slots, and moves a person's rows from the slots `old` to the slots that start at
+    /// `first`.
     fn grow(&mut self, old: Range<usize>, first: usize, end: usize) {
         let columns = self.columns.len();
         self.ranked_entries.resize(end, EMPTY_SLOT);

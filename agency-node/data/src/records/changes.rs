@@ -14,7 +14,7 @@ use crate::source::column_format::ColumnFormat;
 use crate::source::survey::{Findings, Setting, survey};
 use crate::source::{self, ColumnType, ColumnTypes, ReadOptions, Row, Table, column_key};
 
-/// Total number of cells that a quick comparison reads.
+/// Approximate number of cells that a quick comparison ([`Extent::FirstRows`]) reads.
 const QUICK_CELLS: u64 = 200_000;
 
 /// Minimum and maximum number of rows that a quick comparison reads.
@@ -135,6 +135,7 @@ impl Records {
                 || (is_undeclared(name)
                     && self.mapping.column_type(name) == Some(ColumnType::Dates));
             let has_numbers = matches!(kind, ColumnType::Whole | ColumnType::Numbers);
+            // `found.typed` lists the columns whose type comes from the file's schema instead of their cells.
             if had_dates && has_numbers && !found.typed.contains(name) {
                 changed.push(format!(
                     "{name}: the cells were dates at registration, and are now numbers"
@@ -198,7 +199,9 @@ fn describe(format: &ColumnFormat) -> String {
 /// The first rows of a table, without those that cannot be read.
 struct ReadableRows {
     table: Box<dyn Table>,
+    /// The maximum number of rows to examine.
     limit: u64,
+    /// The number of rows examined so far, including the unreadable ones.
     rows: u64,
     unreadable: u64,
 }
@@ -280,6 +283,7 @@ mod tests {
                 "imply the setting date = \"M/D/YYYY\"",
             ),
             ("x\n1/13/2024\n1/14/2024\n", "x\n1/13/24\n1/14/24\n", "x: two-digit years"),
+            // 45304 is Excel's serial number for 13 January 2024.
             ("x\n1/13/2024\n1/14/2024\n", "x\n45304\n45305\n", "x: the cells were dates"),
             ("x\n2024-01-13\n", "x\n45304\n45305\n", "x: the cells were dates"),
             (

@@ -54,6 +54,7 @@ impl Report {
         for column in &self.columns {
             let ColumnReport { column: name, cells, missing, invalid_dates, below, above, .. } =
                 column;
+            // These counts exclude the cells that derive from invalid dates, which are reported separately.
             let (non_numeric, unlisted) = column.without_dates();
             if column.is_unmatched() {
                 remarks.push(format!("{name}: no cell matches any of the job's categories"));

@@ -1,8 +1,8 @@
 //! Dictionary-encoded column batches of a few thousand rows. Each row has a code per column, and each code identifies a
 //! cell value in that column's dictionary.
 //!
-//! A cell is delivered once, with the first batch that uses its code. Consumers process the cell then, exactly as they
-//! would when reading row by row, and cache the result by code. Batches are independent of the file format.
+//! A cell is delivered once, with the first batch that uses its code. Consumers process the cell on delivery, exactly
+//! as they would when reading row by row, and cache the result by code. Batches are independent of the file format.
 
 use std::ops::Range;
 
@@ -104,8 +104,8 @@ impl EncodedColumn {
         self.new_cells.start(0, 0);
     }
 
-    /// Makes the column constant. All rows refer to the first of `new_cells`, which holds a missing value until the
-    /// caller sets it.
+    /// Gives the column `rows` rows with the same value. All rows refer to the first of `new_cells`, which holds a
+    /// missing value until the caller sets it.
     pub(crate) fn fill(&mut self, rows: usize) {
         self.start(0);
         self.new_cells.push();

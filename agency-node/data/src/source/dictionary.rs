@@ -43,7 +43,7 @@ const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 pub(crate) struct Dictionary {
     /// An open-addressing hash table of codes. [`MISSING`] marks a free slot.
     slots: Vec<u32>,
-    /// A direct lookup table for small integers, which takes one memory access instead of two.
+    /// A direct lookup table for keys below `2 * max_entries`, which takes one memory access instead of two.
     small_integer_codes: Vec<u32>,
     /// The key of each code: a number's bits, a short text, or a long text's end offset in `long_texts` (high half) and
     /// hash (low half).
@@ -79,6 +79,7 @@ impl Dictionary {
             self.long_texts.clear();
         }
         column.start(self.keys.len());
+        // Reserve the first code for `MISSING`, with a placeholder key.
         if self.keys.is_empty() {
             self.keys.push(0);
             column.new_cells.push();
@@ -283,6 +284,7 @@ mod tests {
             for (code, text) in column.codes.iter().zip(&rows) {
                 assert_eq!(texts[*code as usize], text.as_bytes());
             }
+            // At most 500 rows have a text that depends on the batch. The other rows repeat 2 * 41 texts.
             assert!(column.new_cells.len() < 600, "repeated texts must reuse their codes");
             assert!(texts.len() <= MAX_BATCH_ROWS + 1000);
         }
@@ -293,9 +295,10 @@ mod tests {
     fn numbers_keep_their_codes_until_the_dictionary_is_reset() {
         let (mut dictionary, mut column) = (Dictionary::new(1000), EncodedColumn::default());
         let (mut by_code, mut new_cells) = (Vec::new(), Vec::new());
-        for values in [100, 100, MAX_BATCH_ROWS, MAX_BATCH_ROWS, 100, 100] {
+        for distinct_count in [100, 100, MAX_BATCH_ROWS, MAX_BATCH_ROWS, 100, 100] {
             dictionary.start(&mut column, false);
-            let numbers = (0..MAX_BATCH_ROWS).map(|row| (row % values * 128) as i64);
+            // The factor 128 spreads the numbers over both the direct lookup table and the hash table.
+            let numbers = (0..MAX_BATCH_ROWS).map(|row| (row % distinct_count * 128) as i64);
             for number in numbers.clone() {
                 let write_cell = |row: &mut Row, at| row.set_integer(at, number);
                 column.codes.push(dictionary.code(

@@ -23,9 +23,12 @@ pub(crate) struct Columns<'a> {
     /// Set if the label is a number or count.
     numeric_label: Option<NumericLabel>,
     person: Option<usize>,
+    /// The position of the follow-up time, if the label has one.
     duration: Option<usize>,
+    /// The columns of the numeric features that are standardised.
     numerics: Vec<NumericColumn>,
     unstandardised: Vec<NumericColumn>,
+    /// The position and the listed values of each categorical column.
     categories: Vec<(usize, ValueIndex)>,
     groups: GroupColumns<'a>,
 }
@@ -92,7 +95,7 @@ impl<'a> Columns<'a> {
         })
     }
 
-    /// Reads a row. A numeric cell that is not a finite number is missing.
+    /// Reads a row. A numeric cell that is not a finite number is treated as a missing value.
     ///
     /// # Errors
     /// The reason why the row is unusable.

@@ -81,6 +81,7 @@ mod tests {
         let text = "y,age,sex\n1,39.9,1\n0,4e1,2.0\n1,\"1,065.0\",02\n0,,x\n1,NA,\n0,65,\u{a0}1\n";
         let (data, skipped) = Dataset::read_tolerant(text.as_bytes(), &spec()).unwrap();
         let found: Vec<&[u8]> = (0..6).map(|row| data.groups(row)).collect();
+        // Each pair is a row's sex group and age group. The group "other" has index 2 for sex and 3 for age.
         assert_eq!(found, [[0, 0], [1, 1], [1, 2], [2, 3], [2, 3], [0, 2]]);
         assert!(!skipped.any(), "{skipped:?}");
         // The strict reader also accepts these rows.

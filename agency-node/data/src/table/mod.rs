@@ -31,9 +31,9 @@ pub(crate) fn open(path: &Path) -> Result<File, DataError> {
 /// that the specification lists (such as categories) is ignored.
 ///
 /// Rows beyond `limit` are not read, which is reported to the operator. Once a file has `limit` usable rows, inserting
-/// one record displaces another, so neighbouring files differ in two records, which exceeds the sensitivity that the
-/// noise is calibrated to. Registration rejects a file that exceeds `limit`, so a node encounters such a file only if
-/// the file has grown since registration.
+/// one record displaces another, so the rows that are read from two neighbouring files differ in two records, which
+/// exceeds the sensitivity that the noise is calibrated to. Registration rejects a file that exceeds `limit`, so a node
+/// encounters such a file only if the file has grown since registration.
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,

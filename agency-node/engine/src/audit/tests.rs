@@ -44,7 +44,7 @@ fn modified_missing_reordered_and_forged_entries_are_detected() {
         let error = verify_log(truncated, &public_key, Some(&head)).unwrap_err();
         assert!(matches!(error, AuditError::Head { .. }), "{error}");
     }
-    // A log that was forged from the start with another key.
+    // A log whose entries are all signed with another key is rejected.
     let (forged, _) = signed_log(6, &other_key);
     assert!(verify_log(&forged, &public_key, None).is_err());
     // A longer log still contains the head.

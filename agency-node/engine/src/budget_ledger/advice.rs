@@ -10,8 +10,9 @@ use super::grant::{JobCost, PlannedReleases};
 /// Upper limit of the search, beyond any useful noise multiplier.
 const MAX_NOISE_MULTIPLIER: f64 = 1e6;
 
-/// Number of bisection steps. Each step may take a few milliseconds.
+/// Number of bisection steps in the search for a number of rounds. Each step may take a few milliseconds.
 const ROUND_SEARCH_STEPS: usize = 7;
+/// Number of bisection steps in the search for a noise multiplier.
 const NOISE_SEARCH_STEPS: usize = 5;
 
 /// Settings with which a job would fit the budget.
@@ -41,6 +42,8 @@ impl BudgetAdvice {
             }
             budget_fraction(&variant)
         };
+        // If the job's other operations, such as statistics, exhaust the budget alone, no change to the main operation
+        // helps.
         if cost.releases.len() > 1 && budget_fraction_with(None) >= 1.0 {
             return Self::default();
         }

@@ -343,7 +343,7 @@ impl BudgetLedger {
         self.write(BudgetEntry::Closed { dataset, job }, timestamp, identity).map(Some)
     }
 
-    /// Writes off permanently lost entries by treating every account as fully spent.
+    /// Treats every account as fully spent, because ledger entries were permanently lost and their cost is unknown.
     ///
     /// # Errors
     /// If the entry cannot be written.

@@ -2,7 +2,7 @@
 //! limit.
 //!
 //! The account's privacy filter, which adds up costs and compares the sum with a limit, is also applied to the charges
-//! of the last 365 days plus all open reservations. Earlier releases are bounded only by the account's limit. The
+//! of the last 365 days plus all open reservations. Older charges count only towards the account's permanent limit. The
 //! caller supplies the current time.
 
 use std::collections::BTreeSet;

@@ -40,7 +40,7 @@ pub use validity::{ANY_VERSION, SHOW_HINT};
 pub const MAX_WAITING: usize = 100;
 
 /// The name in a decision's `by` field when a study ends before its end date. No user account or steward can have this
-/// name. It is stored and read back: never reword it.
+/// name. Stored decisions are compared with this text, so it must not change.
 pub(crate) const AGGREGATOR: &str = "the aggregator";
 
 /// The stewards, decisions and pinned keys of this agency.

@@ -153,6 +153,7 @@ mod tests {
             ("Endorsed by NIH, va and doe.", true),
             ("Private data.", false),
             ("va", true),
+            // Converting U+0130 to lower case changes its length in bytes, which shifts the offsets of later words.
             ("\u{130} nva van VA2", false),
             ("", false),
         ] {

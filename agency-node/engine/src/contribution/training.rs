@@ -167,6 +167,8 @@ mod tests {
         for declared_records in [100, 3000, 40_000] {
             let padded_rows = Training.constant_time_rows(spec, training, declared_records);
             let mean = training.sampling_rate() * declared_records as f64;
+            // The padding must not be excessive. This loose limit allows for the variation of the sample size and for
+            // rounding up to whole microbatches.
             assert!(padded_rows as f64 <= 1.5 * mean + 600.0, "{declared_records}: {padded_rows}");
             for _ in 0..200 {
                 let sampled = tributary_dp::poisson_sample(

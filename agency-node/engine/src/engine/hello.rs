@@ -42,6 +42,7 @@ impl Engine {
             let name = DatasetName::new(name.as_str()).ok()?;
             Some(Dataset { name, declared_records, card })
         });
+        // The field `resume` reports the most recently active job, and `other_jobs` the remaining training jobs.
         let first = self.jobs.first();
         let is_other = |job: &&ActiveJob| Some(job.hash()) != first.map(ActiveJob::hash);
         let others = self.jobs.training.iter().filter(is_other);

@@ -97,7 +97,8 @@ pub struct DatasetSource {
     /// Reads the rows that a statistical analysis uses. As with `load`, no cell value may cause a failure.
     pub read_analysis: AnalysisReader,
     /// Returns the version of the source's current contents. Equal bytes give equal versions, and no other party can
-    /// compute a version. The function is called before every round, so it should be fast if nothing has changed.
+    /// compute a version, because it is a digest keyed with a secret salt. The function is called before every round,
+    /// so it should be fast if nothing has changed.
     pub version: DatasetVersion,
 }
 
@@ -148,7 +149,8 @@ pub struct Engine {
     withdrawals: Vec<Withdrawal>,
     offer_limiter: admission::rate_limit::OfferLimiter,
     study_replies: studies::StudyReplies,
-    /// The policy and budget limits that were published to the aggregator in this session, by dataset.
+    /// The limits of the policy and of the privacy budget that were published to the aggregator in this session, by
+    /// dataset.
     published_limits: BTreeMap<String, tributary_job::catalogue::Limits>,
 }
 

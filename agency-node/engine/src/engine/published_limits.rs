@@ -94,6 +94,7 @@ mod tests {
         assert_eq!(remaining(published(engine, true, false)), None);
         assert_eq!(published(engine, true, false), None);
         assert_eq!(remaining(published(engine, true, true)).unwrap().share, 1.0);
+        // A new session starts, so the limits are sent again although they are unchanged.
         engine.hello("test");
         assert_eq!(published(engine, true, true).unwrap()["d"].max_rounds, policy().max_rounds);
         assert_eq!(published(engine, false, false), Some(BTreeMap::new()));

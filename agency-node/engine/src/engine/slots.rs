@@ -55,8 +55,9 @@ impl JobSlots {
         }
     }
 
-    /// Returns the job that the hello frame names first: the one for which the aggregator most recently sent a message.
-    /// An older aggregator that trains one job at a time ignores the other jobs in that frame.
+    /// Returns the job that the hello frame names first: the training job for which the aggregator most recently sent a
+    /// message, or else the newest training job, or else the query. An older aggregator that trains one job at a time
+    /// ignores the other jobs in that frame.
     pub(super) fn first(&self) -> Option<&ActiveJob> {
         let latest = self.latest.and_then(|hash| self.get(&hash));
         latest.or(self.training.last()).or(self.query.as_deref())

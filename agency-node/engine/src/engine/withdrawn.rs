@@ -52,6 +52,7 @@ impl Engine {
             .iter()
             .filter(|unresumable| unresumable.dataset.as_ref().is_some_and(is_withdrawn));
         for job in unresumable.map(|unresumable| unresumable.job).collect::<Vec<_>>() {
+            // The phrase below takes the place of the job's name in messages.
             self.end_job_locally(
                 now,
                 job,

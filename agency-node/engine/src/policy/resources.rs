@@ -157,7 +157,8 @@ fn query_bytes(query: &QuerySpec, declared_records: u64) -> u64 {
         (1 + columns.len() as u64) * BYTES_PER_RETAINED_VALUE
     };
     let retained_bytes: u64 = query.tables.iter().map(retained_bytes).sum();
-    // Take the worse case: one person per row, or several rows per person.
+    // Take the worse case: one person per row, or at least two rows per person, which share that person's
+    // `BYTES_PER_PERSON`.
     let single_row_bytes = BYTES_PER_PERSON + retained_bytes;
     let bytes_per_record = if person.records == 1 {
         single_row_bytes

@@ -164,6 +164,7 @@ pub(super) async fn register_steward(
     if let Some((other, _)) = context.consent.stewards.iter().find(|(_, known)| **known == key) {
         bail!("this key is already registered to {other}");
     }
+    // An earlier software version may have removed a steward of this name without withdrawing their approvals.
     let voided = void_approvals(context, &name, KeyKind::File).await?;
     let row = StewardRow { name: name.clone(), key, added: context.now.0.clone() };
     context

@@ -133,6 +133,7 @@ mod tests {
             None,
             "a subject must not match an email entry"
         );
+        // The subject is joe's and the email address is jane's, so two entries match.
         assert_eq!(config.steward_of("17", "jane@example.gov"), None);
     }
 }

@@ -110,7 +110,7 @@ pub fn source_salt(source: &Source, salt: &[u8]) -> Vec<u8> {
     tributary_secagg::hash("tributary/dataset-source/v1", &parts).0.to_vec()
 }
 
-/// The version of a file with this hash.
+/// Returns the version of a file or folder whose content hash is `content`.
 pub fn from_content_hash(content: &str, salt: &[u8]) -> String {
     let digest =
         tributary_secagg::hash("tributary/dataset-version/v1", &[salt, content.as_bytes()]);

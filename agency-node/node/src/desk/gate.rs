@@ -208,6 +208,7 @@ fn apply_layout(
             full_page.headers_mut().append(&name, value.clone());
         }
     }
+    // A signed-in steward's pages need JavaScript for passkeys.
     if steward.is_some() {
         full_page.extensions_mut().insert(AllowScripts);
     }

@@ -117,7 +117,7 @@ impl DeskServer {
         Ok((Self { listener, tls: None, desk: Arc::new(desk) }, link_url))
     }
 
-    /// Binds the port of the service.
+    /// Binds the address `config.listen` for a desk that runs as a service with single sign-on.
     ///
     /// # Errors
     /// Fails if the port is in use, or a file that the settings name cannot be used.

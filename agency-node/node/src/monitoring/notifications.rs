@@ -112,6 +112,7 @@ mod tests {
         let all = storage.audit_lines().await.unwrap();
         crate::state::audit::verify_log(&all, &dir.identity().unwrap().verifying_key(), None)
             .unwrap();
+        // A cursor is a notification target's position in the audit log. Saving `None` deletes the cursor.
         for (name, cursor) in [("a", Some(1)), ("b", Some(1)), ("a", Some(2)), ("b", None)] {
             storage.save_cursor(name, cursor).await.unwrap();
         }

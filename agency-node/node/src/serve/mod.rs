@@ -82,12 +82,12 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
                 tracing::info!("the node pauses for a command that changes its state");
                 node.close().await;
                 drop(lock);
-                let Some(reopened) = ledger_handover::reacquire(dir.path(), &mut stop).await?
+                let Some(new_lock) = ledger_handover::reacquire(dir.path(), &mut stop).await?
                 else {
                     tracing::info!("node stopped; its state is durable");
                     return Ok(());
                 };
-                lock = reopened;
+                lock = new_lock;
                 tracing::info!("the node resumes with the command's changes");
                 Node::reopen(&node_settings, &mut outage, (&metrics, &mut stop)).await?
             }
@@ -201,7 +201,8 @@ async fn maintain_session(
             Err(error) if error.is_transient() => SessionEnd::Lost(error.to_string()),
             // Retrying cannot fix this. Exit, so that the operator notices.
             Err(error) if is_local_fault(&error) && config.tls.is_none() => bail!("{error}"),
-            // The aggregator's operator must fix this error and may do so at any time, so keep retrying.
+            // The aggregator's operator may fix this error at any time, or the agency may replace its own certificate
+            // (`config.tls`), so keep retrying.
             Err(error) => SessionEnd::Refused(error.to_string()),
         };
         // A long-lived session shows that the connection works, so reset the backoff.

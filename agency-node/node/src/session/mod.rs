@@ -53,12 +53,12 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum SessionEnd {
     /// The connection is gone; try again.
     Lost(String),
-    /// The aggregator or a proxy refuses the session, and will do so until its operator acts. Retrying before then is
-    /// useless but harmless.
+    /// The aggregator or a proxy refuses the session, and will do so until the refusing party's operator acts. Retrying
+    /// before then is useless but harmless.
     Refused(String),
     /// This node must not reconnect until its operator acts. The halt is durable: see [`crate::state::halt`].
     Halted(String),
-    /// This node was told to stop.
+    /// This node received a shutdown signal.
     Stopped,
     /// A command is waiting to lock the data directory.
     HandoverRequested,
@@ -302,9 +302,9 @@ async fn exchange_frames(
         metrics.received(&frame);
         operator.requesters.remember(&frame);
         if let ToNode::Welcome(welcome) = &frame {
-            let own = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-            metrics.clock_skew(own, welcome.unix_seconds);
-            if let Some(text) = skew_warning(own, welcome.unix_seconds) {
+            let local_unix_seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+            metrics.clock_skew(local_unix_seconds, welcome.unix_seconds);
+            if let Some(text) = skew_warning(local_unix_seconds, welcome.unix_seconds) {
                 tracing::warn!("{text}");
             }
         }

@@ -2,7 +2,7 @@
 //! database once the offer needs a data steward's approval.
 //!
 //! A job may need approval long after its offer, when an earlier approval expires. Storing the requester at every offer
-//! would add a synced transaction to each query that needs no steward.
+//! would add a database transaction and its disk sync to each query that needs no steward.
 
 use std::collections::VecDeque;
 

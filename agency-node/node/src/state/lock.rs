@@ -33,7 +33,7 @@ pub struct DirLock {
 /// A failure to take the lock.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Another process writes here.
+    /// Another process holds the directory lock or the ledger lock.
     #[error(
         "{path} is in use by {holder}: stop that process first (if it is the daemon, stop the daemon, run \
          this command, and restart the daemon)"
@@ -137,7 +137,7 @@ pub fn is_daemon(holder: &str) -> bool {
     holder.starts_with(&holder_name("serve")) || holder == UNKNOWN_HOLDER
 }
 
-/// How a command names itself in the lock file. Other versions read that file: never reword it.
+/// How a command names itself in the lock file. Other versions parse this text, so it must not change.
 fn holder_name(command: &str) -> String {
     format!("`agency-node {command}`")
 }
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_writer_is_told_who_holds_the_directory() {
+    fn second_writer_gets_an_error_that_names_the_lock_holder() {
         let dir = tempfile::tempdir().unwrap();
         let first = DirLock::take(dir.path(), "serve").unwrap();
         let error = DirLock::take(dir.path(), "dataset add").unwrap_err().to_string();

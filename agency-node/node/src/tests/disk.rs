@@ -69,8 +69,8 @@ impl Disk {
         Ok(())
     }
 
-    /// Simulates a transaction's steps: cache, disk and head file. The head file's update is lost in a power cut unless
-    /// it is flushed.
+    /// Simulates a transaction's steps: writing to the page cache, syncing to disk and updating the budget ledger's
+    /// head file. The head file's update is lost in a power cut unless it is flushed.
     fn write(&mut self, writes: &[Write<'_>]) -> Result<(), StorageError> {
         self.step()?;
         let cached = writes.iter().filter_map(|write| match write {

@@ -74,13 +74,13 @@ pub(super) fn apply_padded(
 ) -> Result<Tensor, PerSampleError> {
     let size = x.size();
     let rows = size.first().copied().unwrap_or(1).max(1);
-    let count = x.numel() as i64 / rows;
-    let padding = (SIMD_BLOCK - count % SIMD_BLOCK) % SIMD_BLOCK;
+    let elements_per_record = x.numel() as i64 / rows;
+    let padding = (SIMD_BLOCK - elements_per_record % SIMD_BLOCK) % SIMD_BLOCK;
     if padding == 0 {
         return Ok(f(x)?);
     }
-    let padded = x.f_reshape([rows, count])?.f_constant_pad_nd([0, padding])?;
-    Ok(f(&padded)?.f_narrow(1, 0, count)?.f_reshape(size)?)
+    let padded = x.f_reshape([rows, elements_per_record])?.f_constant_pad_nd([0, padding])?;
+    Ok(f(&padded)?.f_narrow(1, 0, elements_per_record)?.f_reshape(size)?)
 }
 
 /// Applies a binary operator elementwise, with broadcasting.

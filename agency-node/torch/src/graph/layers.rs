@@ -140,7 +140,8 @@ fn lstm(gates: &Tensor, cell_state: &Tensor) -> Result<(Tensor, Tensor), PerSamp
 }
 
 /// Returns a GRU's next hidden state (Cho et al. 2014), with the reset gate applied after the linear map, as in
-/// PyTorch; gates in the order reset, update, new.
+/// PyTorch; gates in the order reset, update, new. `input` and `hidden` are the linear projections of the time step's
+/// input and of the previous hidden state, `state`.
 fn gru(input: &Tensor, hidden: &Tensor, state: &Tensor) -> Result<Tensor, PerSampleError> {
     let ([reset, update, new], [hidden_reset, hidden_update, hidden_new]) =
         (split_gates(input)?, split_gates(hidden)?);
@@ -157,6 +158,7 @@ fn split_gates<const N: usize>(gates: &Tensor) -> Result<[Tensor; N], PerSampleE
     })
 }
 
+/// Applies the sigmoid with each record padded to whole SIMD registers, so that no record affects another's rounding.
 fn sigmoid(x: &Tensor) -> Result<Tensor, PerSampleError> {
     apply_padded(x, Tensor::f_sigmoid)
 }

@@ -55,6 +55,7 @@ fn a_square_on_the_left_or_on_the_right_is_learned() {
     let mut trainer = ImageTrainer::new(&model, 192, 1).unwrap();
     let mut parameters = model.layout(192, 1).initial_parameters(3);
     let rows = Rows::new(&values, 192).unwrap();
+    // Clip per record, and then per privacy unit, with 12 units of 4 images each.
     for units in [None, Some(vec![4u32; 12])] {
         let batch = match &units {
             None => Batch::new(rows, &labels).unwrap(),

@@ -158,7 +158,8 @@ fn released_adapter_logits_match_peft() {
     use LoraTarget::{Down, Key, Output, Query, Up, Value as Values};
     let Some(python) = python() else { return };
     let texts = texts();
-    // Test `Down` without `Output`, because both layer names end in `output.dense`.
+    // Test `Down` without `Output`, because both layer names end in `output.dense` and PEFT matches layers by the end
+    // of their names.
     for (targets, layers) in
         [(vec![Query, Down], None), (vec![Query, Key, Values, Output, Up, Down], Some(1))]
     {

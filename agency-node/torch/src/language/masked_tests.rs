@@ -101,7 +101,8 @@ fn clipped_sums_match_a_per_unit_loop_and_respect_sensitivity() {
         };
         let full_sum = sum(&values, units);
         let error = norm(&minus(&full_sum, &expected)) / norm(&expected);
-        // Per-window clipping leaves a margin for rounding errors, of a few parts in a thousand.
+        // The tolerance is wider if each window is its own privacy unit, because clipping then leaves a margin of a few
+        // parts in a thousand for rounding errors.
         assert!(error < if groups_by_person { 1e-6 } else { 0.02 }, "{units:?}: {error}");
         for (removed_unit, ends) in bounds.windows(2).enumerate() {
             let rest = [part(0, ends[0]), part(ends[1], 12)].concat();
@@ -117,7 +118,7 @@ fn clipped_sums_match_a_per_unit_loop_and_respect_sensitivity() {
 
 /// The masked positions depend only on the window and the parameters.
 #[test]
-fn a_windows_gradient_depends_on_no_other_and_changes_with_the_parameters() {
+fn window_gradient_is_independent_of_other_windows_and_changes_with_the_parameters() {
     let model = model(Some(0.3), 4);
     let parameters = initial_parameters(&model);
     let mut trainer = MaskedTrainer::new(&model, INPUTS).unwrap();
@@ -175,6 +176,7 @@ fn invalid_or_unmaskable_windows_contribute_exact_zeros() {
     let unclipped_sum = trainer.gradient_sum(&parameters, &batch(&separators, None)).unwrap();
     assert!(unclipped_sum.iter().all(|v| *v == 0.0));
     let mut values = rows(6);
+    // Invalidate window 1 with a NaN, and window 4 with a token outside the vocabulary.
     (values[INPUTS + 1], values[4 * INPUTS]) = (f32::NAN, VOCABULARY_SIZE as f32);
     let good: Vec<f32> = [0, 2, 3, 5]
         .iter()
@@ -212,6 +214,7 @@ fn masked_tokens_are_learned_and_the_release_works_as_a_base() {
     let values = rows(32);
     let view = || Rows::new(&values, INPUTS).unwrap();
     let before = trainer.token_losses(&parameters, view()).unwrap();
+    // The untrained model predicts almost uniformly, so its loss per token is about `ln(VOCABULARY_SIZE)`.
     let mean = before.nats / before.tokens as f64;
     assert!((mean - (VOCABULARY_SIZE as f64).ln()).abs() < 0.5, "{mean}");
     let mut momentum = vec![0.0; parameters.len()];

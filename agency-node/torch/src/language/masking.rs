@@ -96,6 +96,8 @@ mod tests {
             tensors[2].ge(0).sum(tch::Kind::Int64).int64_value(&[])
         };
         assert_eq!((target_count(0), target_count(1), target_count(2)), (2, 1, 0));
+        // Take rows 1 and 2, padded to four rows. Only 3 of the 32 tokens and 1 of the 8 targets are not padding. In
+        // row 1, each original token equals its position.
         let tensors = masked.tensors(1, 3, 4, Device::Cpu).unwrap();
         assert_eq!(tensors[0].size(), [4, 8]);
         assert_eq!((tensors[1].size(), tensors[2].size()), (vec![4, 2], vec![4, 2]));

@@ -24,6 +24,7 @@ pub(crate) const MIN_UNITS: usize = 4;
 /// The per-unit gradients of one microbatch for every trainable parameter that was used.
 pub(crate) struct Gradients {
     by_parameter: Parts,
+    /// The number of privacy units in the microbatch, one per row.
     units: usize,
     dimension: usize,
 }
@@ -61,7 +62,8 @@ pub(crate) fn gradients(
     Ok(Gradients { by_parameter, units: rows, dimension: parameters.dimension() })
 }
 
-/// Returns the rows' gradients in factored form, in the order of the forward pass.
+/// Returns the per-row gradients in factored form, with one entry for each use of a parameter, in the order of the
+/// forward pass.
 pub(crate) fn row_forms(
     network: &dyn Network,
     parameters: &Parameters,
@@ -77,22 +79,22 @@ pub(crate) fn row_forms(
         );
         return Err(PerSampleError::Network(message));
     }
-    let records = tape.into_records();
-    let outputs: Vec<&Tensor> = records.iter().map(|record| &record.output).collect();
+    let tape_entries = tape.into_records();
+    let outputs: Vec<&Tensor> = tape_entries.iter().map(|tape_entry| &tape_entry.output).collect();
     if outputs.is_empty() {
         return Err(PerSampleError::Network("the forward pass uses no trainable parameter".into()));
     }
     let loss = losses.f_sum(losses.kind())?;
     let gradients = Tensor::f_run_backward(&[loss], &outputs, false, false)?;
     let mut parameter_forms = Vec::new();
-    for (record, gradient) in records.iter().zip(&gradients) {
+    for (tape_entry, gradient) in tape_entries.iter().zip(&gradients) {
         // An output that the loss does not depend on has no gradient.
         if !gradient.defined() {
             continue;
         }
-        let (weight, bias) = no_grad(|| gradient_forms(record, gradient))?;
-        parameter_forms.extend(record.weight.zip(weight));
-        parameter_forms.extend(record.bias.zip(bias));
+        let (weight, bias) = no_grad(|| gradient_forms(tape_entry, gradient))?;
+        parameter_forms.extend(tape_entry.weight.zip(weight));
+        parameter_forms.extend(tape_entry.bias.zip(bias));
     }
     Ok(parameter_forms)
 }

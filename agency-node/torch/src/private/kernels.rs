@@ -301,6 +301,7 @@ mod tests {
             let left = values(units * terms * rows, salt);
             let right = values(units * terms * columns, salt + 1);
             let weights = [0.5, 0.0, 1.25];
+            // The sums start at 1, to check that the kernel adds to its output instead of overwriting it.
             let (mut sum, mut wanted) = (vec![1.0; rows * columns], vec![1.0; rows * columns]);
             let mut matrices = Vec::new();
             for (unit, weight) in weights.iter().enumerate() {

@@ -1,7 +1,7 @@
 //! Predefined networks: those that the benchmark `examples/dp_step.rs` times, and a small decoder.
 //!
-//! Each is a function that adds parameters and returns the network. Each network takes two input tensors: the rows and
-//! their labels.
+//! Each network has a function that adds its tensors to `parameters` and returns the network. Each network takes two
+//! input tensors: the rows and their labels.
 
 use tch::{Kind, Tensor};
 

@@ -3,7 +3,7 @@
 //!
 //! The sensitivity bound requires a privacy unit's gradient to be bit-identical whichever other rows are in the
 //! microbatch, and at any position in the microbatch. libtorch guarantees neither. Its kernels choose code paths by
-//! shape and processor, not by value, so a few rows at several positions are representative.
+//! tensor shape and processor type, not by the tensors' values, so a few rows at several positions are representative.
 
 use tch::{Kind, Tensor};
 

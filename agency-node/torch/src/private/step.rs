@@ -54,24 +54,25 @@ fn sum_by_row(
     parameters: &Parameters,
     inputs: &Inputs,
     weighting: Weighting,
-    rows: usize,
+    microbatch: usize,
 ) -> Result<Vec<ClippedSum>, PerSampleError> {
     let new_thread_state = || (parameters.shared(), Sums::zeros(parameters), 0, 0);
-    let (dimension, count) = (parameters.dimension(), inputs.len().div_ceil(rows));
+    let (dimension, microbatch_count) = (parameters.dimension(), inputs.len().div_ceil(microbatch));
     let parts = fold(
         dimension,
-        count,
+        microbatch_count,
         new_thread_state,
         |(parameters, sums, non_finite, unclipped), index| {
-            let start = index * rows;
-            let unpadded_rows = rows.min(inputs.len() - start);
+            let start = index * microbatch;
+            let unpadded_rows = microbatch.min(inputs.len() - start);
             let tensors =
-                inputs.tensors(start, start + unpadded_rows, rows, parameters.device())?;
-            gradients(network, parameters, &tensors, rows)?.add_to(sums, |row, norm_squared| {
+                inputs.tensors(start, start + unpadded_rows, microbatch, parameters.device())?;
+            gradients(network, parameters, &tensors, microbatch)?.add_to(sums, |row, norm_squared| {
                 // Skip padding rows. With non-finite parameters their gradients are not zero, and they must not be added.
                 if row >= unpadded_rows {
                     return None;
                 }
+                // An invalid row contributes nothing, and is counted like a row with a non-finite gradient.
                 let bad = inputs.is_bad(start + row);
                 let weight = if bad { None } else { weighting.factor(norm_squared) };
                 *non_finite += usize::from(weight.is_none());

@@ -112,6 +112,7 @@ impl BoostedTrees {
             if outputs > 1 { MULTI_OUTPUT } else { SINGLE_OUTPUT };
         let sampling_rate = records_per_tree as f64 / labels.len() as f64;
         let (mut rng, mut best_round) = (ChaCha20Rng::seed_from_u64(seed), 0);
+        // `means` holds each record's predictions: its scores after the inverse link function.
         let (mut means, mut gradients) = (Vec::new(), Vec::new());
         for round in 0..=MAX_TREES {
             target.means(&validation_scores, &mut means);

@@ -29,6 +29,7 @@ impl Batches for SmallBatches<'_> {
 pub(super) fn matches_gradient_steps(config: &SuiteConfig<'_>) {
     const LEARNING_RATE: f32 = 0.05;
     for mut case in cases(config) {
+        // The 26 records form three batches of 7 and one batch of 5, and each batch is one step.
         let records = case.random_records(26, 1.0, 8);
         let small_batches = || SmallBatches {
             values: records.values.chunks(7 * records.width),

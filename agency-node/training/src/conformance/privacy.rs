@@ -14,6 +14,7 @@ pub(super) fn no_contribution_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
     const EXTREME_VALUES: [f32; 12] =
         [0.0, -0.0, 1e-45, -1e-40, 1.0, -1.0, 6.0, 1e10, -1e19, 3e38, f32::NAN, f32::INFINITY];
     const MODERATE_VALUES: [f32; 4] = [0.0, 1.0, -6.0, 1e4];
+    // The factors by which the model's parameters are multiplied.
     const SCALES: [f32; 6] = [0.0, 1e-30, 1.0, 1e3, 1e20, 3e38];
     let mut random = Random::new(4);
     for mut case in cases(config) {
@@ -48,6 +49,7 @@ pub(super) fn one_record_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteCo
         for (clip, scale) in [(1e-3, 2.0), (0.5, 1e3), (1e4, 2.0)] {
             let records = case.random_records(270, scale, 5);
             let full_sum = case.clipped_sum(&records, clip);
+            // Positions 255 and 256 are on either side of the boundary between two microbatches.
             for removed in [0, 1, 130, 255, 256, 269] {
                 let rest = records.select((0..records.len()).filter(|i| *i != removed));
                 let change = distance(&full_sum, &case.clipped_sum(&rest, clip));

@@ -109,13 +109,13 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
         for (clip, scale) in [(1e-3, 2.0), (0.5, 1e3)] {
             let records = case.random_records(400, scale, 53);
             let lengths = random_unit_lengths(records.len(), 54);
-            let all = case.clipped_units(&records, &lengths, clip).sum;
+            let full_sum = case.clipped_units(&records, &lengths, clip).sum;
             for removed in [0, 1, lengths.len() / 2, lengths.len() - 1] {
                 let start: usize = lengths[..removed].iter().map(|n| *n as usize).sum();
                 let unit = start..start + lengths[removed] as usize;
                 let rest = records.select((0..records.len()).filter(|i| !unit.contains(i)));
-                let others: Vec<u32> = [&lengths[..removed], &lengths[removed + 1..]].concat();
-                let change = distance(&all, &case.clipped_units(&rest, &others, clip).sum);
+                let remaining_lengths: Vec<u32> = [&lengths[..removed], &lengths[removed + 1..]].concat();
+                let change = distance(&full_sum, &case.clipped_units(&rest, &remaining_lengths, clip).sum);
                 let eta = unit_float_error(lengths.len(), records.len());
                 let bound = clip * (1.0 + NORM_SLACK) * (1.0 + eta);
                 assert!(
@@ -132,6 +132,8 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
 /// the rounding error bound `unit_float_error` covers.
 pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
+        // The other units contribute exact zeros: units with NaN features are left out, and saturated records have a
+        // zero gradient.
         let nan_records = case.constant_records(MICROBATCH + 40, f32::NAN);
         let saturated = case.saturated_records(MICROBATCH + 40);
         for (length, positions) in

@@ -134,6 +134,7 @@ pub fn train_corrected(
                 total.iter_mut().zip(&sum).for_each(|(t, s)| *t += s);
             }
             if has_proximal_term {
+                // `total` is a sum over the batch, not a mean, so mu is multiplied by the number of records.
                 let mu = f64::from(settings.proximal) * step.len() as f64;
                 for ((t, p), start) in total.iter_mut().zip(&parameters).zip(&initial) {
                     *t += mu * (f64::from(*p) - f64::from(*start));
@@ -269,7 +270,8 @@ mod tests {
         }
     }
 
-    /// A larger mu keeps the model closer to its start. At the fixed point, the proximal term balances the gradient.
+    /// A larger mu keeps the model closer to its initial parameters. At convergence, the gradient of the proximal term
+    /// cancels that of the loss.
     #[test]
     fn proximal_term_keeps_the_model_near_its_initial_parameters() {
         let data = circle_dataset(512);
@@ -314,6 +316,7 @@ mod tests {
         };
         let uncorrected = run(1, 100, &rows, None);
         let shift = [2.0, -1.0, 0.0];
+        // `steps: 1` overrides the 9 epochs. The expected differences are the shift times the learning rate of 0.5.
         let shifted = run(9, 100, &rows, Some(Correction { shift: &shift, steps: 1 }));
         for ((a, b), expected) in uncorrected.iter().zip(&shifted).zip([1.0, -0.5, 0.0]) {
             assert!((a - b - expected).abs() < 1e-6, "{a} {b} {expected}");

@@ -3,9 +3,9 @@
 //!
 //! Labels come from [`Dataset::training_targets`](tributary_data::Dataset::training_targets): 1 or 0, a class index, or
 //! a number or count in the units of [`LabelScale`](tributary_job::LabelScale), in which a model output of 0 predicts
-//! the mean label. All losses have a common scale: an error of one standard deviation has gradient 1/4, and the
-//! curvature is at most 1/4 (as for the logistic loss) except for counts. Clip norms and learning rates therefore mean
-//! the same for every label type.
+//! the mean label. The losses of all targets that are not [bounded](Target::bounded) have a common scale: an error of
+//! one standard deviation has gradient 1/4, and the curvature is at most 1/4 (as for the logistic loss) except for
+//! counts and survival events. Clip norms and learning rates therefore mean the same for every label type.
 //!
 //! Each record's results depend on that record alone. This module is independent of models and datasets.
 
@@ -122,7 +122,7 @@ impl Target {
         self.apply_class_weight(outputs, *observed);
     }
 
-    /// Computes a classification [`Target::gradient`], divided by the largest norm that any label could give it at
+    /// For classification, computes [`Target::gradient`] divided by the largest norm that any label could give it at
     /// these outputs. The result's norm is at most 1, and can reach 1 however uncertain the model is. The divisor does
     /// not depend on the label, so, unlike with clipping, the expected gradient is still 0 at the true probabilities.
     /// Other label types get the ordinary gradient.
@@ -449,6 +449,7 @@ mod tests {
             weighted.gradient(&mut outputs, &[label]);
             outputs[0]
         };
+        // The unweighted gradients are 0.5 and -0.5, and the class weights 1 and 4 are scaled to 1/4 and 1.
         assert_eq!([evaluate(0.0), evaluate(1.0)], [0.125, -0.5]);
         let event = LabelSpec::time_to_event("y", "1", "0", "days");
         assert_eq!(Target::from_spec(&DataSpec::new(event, Vec::new())), None);

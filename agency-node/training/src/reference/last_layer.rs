@@ -110,11 +110,11 @@ mod tests {
         let found = last_layer(&shape, &[1.0, -2.0, 0.0, 0.5], features).unwrap();
         assert_eq!((found.inputs_of(0), found.inputs_of(1)), (&values[..], &[][..]));
         assert!((found.probabilities[0] - 1.0 / (1.0 + (-0.5f32).exp())).abs() < 1e-6);
-        let none = Rows::new(&[], 3).unwrap();
-        assert!(last_layer(&shape, &[0.0; 4], none).unwrap().probabilities.is_empty());
+        let no_records = Rows::new(&[], 3).unwrap();
+        assert!(last_layer(&shape, &[0.0; 4], no_records).unwrap().probabilities.is_empty());
         assert!(last_layer(&shape, &[0.0; 3], features).is_err());
-        let (_, classes) = model(&[], 2);
-        let error = last_layer(&classes, &[0.0; 8], features).unwrap_err().to_string();
+        let (_, two_logit_shape) = model(&[], 2);
+        let error = last_layer(&two_logit_shape, &[0.0; 8], features).unwrap_err().to_string();
         assert!(error.contains("single logit"), "{error}");
     }
 }

@@ -90,13 +90,13 @@ pub(super) struct Call {
     pub(super) writes_cache: bool,
     /// Overrides [`Compute::threads`] for this call.
     pub(super) threads: Option<NonZeroUsize>,
-    /// Number of parameters, f32.
+    /// Length of the f32 array of parameters.
     pub(super) parameters: usize,
-    /// Number of feature values, f32.
+    /// Length of the f32 array of feature values.
     pub(super) values: usize,
     /// Number of values per row.
     pub(super) width: usize,
-    /// Number of labels, f32.
+    /// Length of the f32 array of labels.
     pub(super) labels: usize,
     /// Length of the u32 array that holds each privacy unit's record count; `None` if each record is a unit.
     pub(super) units: Option<usize>,
@@ -129,6 +129,7 @@ pub(super) enum Method {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum Answer {
     Opened {
+        /// Number of model parameters.
         dimension: usize,
         outputs: usize,
         window_tokens: usize,

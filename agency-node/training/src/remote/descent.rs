@@ -44,6 +44,7 @@ pub(super) struct ReceivedBatches<'a> {
     labels: &'a [f32],
     lengths: std::slice::Iter<'a, u32>,
     max_rows: usize,
+    /// The number of rows in the batches that were already returned.
     consumed: usize,
 }
 

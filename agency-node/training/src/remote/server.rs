@@ -149,8 +149,8 @@ impl Arguments {
         let f32_response = |values: Vec<f32>| {
             (Answer::Numbers { length: values.len() }, ResponsePayload::Single(values))
         };
-        // Each loss is three numbers: nats, the count of tokens or known outcomes, and the count of correct
-        // predictions.
+        // Each loss is three numbers: the summed loss in nats, the count of tokens or known outcomes, and the count of
+        // correct predictions.
         let losses_response = |values: Vec<f64>| {
             (Answer::Losses { length: values.len() / 3 }, ResponsePayload::Double(values))
         };

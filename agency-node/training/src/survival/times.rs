@@ -122,18 +122,24 @@ mod tests {
             assert!((found - wanted).abs() < 1e-6, "{encoded:?}");
         }
         assert!(encoded[4].is_nan() && encoded[5].is_nan());
+        // A hazard ratio of 2 gives 2 * (0.5 + 0.2) = 1.4 expected events.
         let probability = SurvivalTimes::probability(&baseline, 2f32.ln());
         assert!((probability - (1.0 - (-1.4f32).exp())).abs() < 1e-6);
         let mut total = EventLosses::default();
         times.add_loss(&baseline, (2f32.ln(), 2.0), &mut total);
+        // The loss is the expected events during the follow-up, 2 * 0.6, minus the log of the hazard at the event, 2 *
+        // 0.2.
         assert!((total.nats - (1.2 - 0.4f64.ln())).abs() < 1e-6, "{total:?}");
     }
 
     #[test]
     fn moments_outcomes_and_baseline_match_worked_examples() {
         let times = SurvivalTimes::new(&[1.0, 3.0]).unwrap();
+        // Indices 0 to 2 are the interval boundaries, and 3 and 4 count each interval's events. A negative label is a
+        // censored time.
         assert_eq!(times.moments(2.0), [(1, 0.5), (2, 0.5), (4, 1.0)]);
         assert_eq!(times.moments(-7.0), [(2, 1.0)]);
+        // A follow-up until time 2 covers 1.5 of the two intervals, which is a fraction of 0.75.
         assert_eq!(times.outcome_weights(2.0), Some([0.375, 0.625]));
         assert_eq!(times.outcome_weights(-2.0), Some([0.75, 0.0]));
         assert!(times.outcome_weights(f32::NAN).is_none() && times.moments(f32::NAN).is_empty());

@@ -128,6 +128,7 @@ mod tests {
                 resolved,
             })
         };
+        // A decoder of width 4096 exceeds `LARGE_BASE_MODEL_PARAMETERS`, and one of width 512 does not.
         let with_both_trainers = Machine { has_transformers: true, ..Machine::default() };
         let uses_transformers = |machine: Machine, width, allowed_types: &str| {
             machine
@@ -165,8 +166,10 @@ mod tests {
                 Machine { compute, processes: NonZeroUsize::new(processes), ..Machine::default() };
             machine.memory((&job.model, &job.data), None).frozen >> 30
         };
+        // The base model has 8 billion parameters, of 4 bytes each in full precision and 2 in mixed precision.
         assert!(gib(Device::Cpu, Precision::Full, 1) > 32);
         assert!((16..23).contains(&gib(Device::Cpu, Precision::Mixed, 1)));
+        // Each of the two GPU processes needs `HOST_BYTES_PER_GPU`.
         assert_eq!(gib(Device::Cuda, Precision::Full, 2), 8);
     }
 }

@@ -30,7 +30,7 @@ pub(super) fn sum_counts(
     let (outcomes, counts_len) = (kind.count(), trees.statistics_counts(kind));
     let mut total = vec![0i64; counts_len + kind.moments()];
     let (mut unit_counts, mut touched_indices) = (vec![0.0; total.len()], Vec::new());
-    let (weight, counts_per_numeric_column) =
+    let (column_weight, counts_per_numeric_column) =
         (trees.column_weight(kind), trees.numeric_column_counts());
     let bins_per_count = trees.bins_per_count();
     for unit in 0..units.len() {
@@ -63,17 +63,18 @@ pub(super) fn sum_counts(
                             } else {
                                 bin / bins_per_count
                             },
-                        weight,
+                        column_weight,
                     );
                     start += counts_per_numeric_column;
                 } else {
                     let index = start + bin * outcomes;
                     weighted_outcomes.iter().for_each(|(outcome, outcome_weight)| {
-                        add(index + outcome, weight * outcome_weight)
+                        add(index + outcome, column_weight * outcome_weight)
                     });
                     start += bins(*category_count) * outcomes;
                 }
             }
+            // Add the count, sum and sum of squares of a scaled numeric label.
             for (cell, start) in table.label_cells(*row).iter().zip((counts_len..).step_by(3)) {
                 let cell = f64::from(*cell);
                 [1.0, cell, cell * cell]

@@ -66,6 +66,7 @@ impl OutputCache {
         threads: NonZeroUsize,
     ) -> &CachedRecords {
         let mut hashes = [DefaultHasher::new(), DefaultHasher::new()];
+        // The prefix makes the second hash differ from the first, so that the two form a 128-bit hash.
         hashes[1].write_u8(1);
         for value in rows.values() {
             hashes.iter_mut().for_each(|hash| hash.write_u32(value.to_bits()));
@@ -155,6 +156,7 @@ impl CachedRecords {
         threads: NonZeroUsize,
     ) {
         let width = forest.shape().outputs();
+        // `part` is the number of records per thread, rounded up to whole blocks.
         let part = self
             .binned_table
             .len()

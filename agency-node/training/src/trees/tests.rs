@@ -105,6 +105,7 @@ fn predictions_sum_all_trees_independent_of_cache_and_threads() {
     let (job, mut trainer, parameters) = train_four_rounds(JOB, 300);
     let (inputs, _) = rows(300);
     let forest = Forest::new(trees(&job), 1, &parameters).unwrap();
+    // The first of the four rounds computes statistics, and each of the other three adds four trees.
     assert_eq!(forest.tree_count(), 12);
     let rows = Rows::new(&inputs, 4).unwrap();
     let predicted = trainer.predict(&parameters, rows).unwrap();
@@ -122,6 +123,7 @@ fn predictions_sum_all_trees_independent_of_cache_and_threads() {
     );
 }
 
+/// A contrast is a signed combination of a tree's leaves, onto which a round projects the per-leaf gradient sums.
 #[test]
 fn a_round_sums_the_contrasts_of_all_gradients() {
     let (job, mut trainer, parameters) = train_four_rounds(JOB, 300);
@@ -395,10 +397,10 @@ fn the_first_round_counts_every_record_once_in_each_column() {
     assert_eq!((numeric_counts.iter().sum::<f64>(), numeric_counts.last()), (4.0, Some(&1.0)));
     // Counts of negative and positive records for the categories p, q and r, and for all other values.
     assert_eq!(categories, [0.0, 1.0, 1.0, 0.0, 1.0, 0.0, 0.0, 1.0]);
-    let contribution = trainer.table_counts(&table, &units, 1.0).unwrap().unwrap();
+    let clipped_counts = trainer.table_counts(&table, &units, 1.0).unwrap().unwrap();
     // Each of the four records increments three counts, so clipping to a norm of 1 scales each record's contribution by
     // 1 / sqrt(3).
-    let total_count: f64 = contribution.iter().sum();
+    let total_count: f64 = clipped_counts.iter().sum();
     assert!(total_count < 12.0 / 3.0f64.sqrt() + 1e-6, "each record is clipped: {total_count}");
 }
 

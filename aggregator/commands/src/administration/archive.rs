@@ -68,6 +68,7 @@ impl Archive {
                     "cannot archive job {id}: its model is the starting point of {successors}, which must be archived \
                      first"
                 );
+                // Skipping the job counts as a failure only if the user named it explicitly.
                 failed += usize::from(self.older_than.is_none());
                 continue;
             }

@@ -199,6 +199,7 @@ mod tests {
         let second = DataDir::open(&path_of("second")).unwrap();
         assert_eq!(second.config().unwrap().cluster.unwrap().address, "second:7444");
         assert!(KeyBundle::from_dir(&second).unwrap().to_json().unwrap() == key_bundle_json);
+        // The second process also has the successor CA of the rotation that is in progress.
         assert!(authorities::Authorities::load(&second).unwrap().next().is_some());
     }
 }

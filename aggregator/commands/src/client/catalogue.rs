@@ -91,6 +91,7 @@ impl Client {
         hex::decode_to_slice(hash, &mut study).context("invalid study hash")?;
         let reply = self.client.close_study(v1::CloseStudyRequest::from(CloseStudy { study }));
         let reply = reply.await.map_err(explain_unsupported("cannot close studies"))?;
+        // Closing a study returns the same message type as submitting one.
         let notes = AccessRequested::try_from(reply.into_inner())?.notes;
         Ok(notes.into_iter().map(Text::into_string).collect())
     }

@@ -1,5 +1,5 @@
-//! The `aggregator notifications` command, which lists the events of a user's studies and jobs, and configures their
-//! email delivery.
+//! The `aggregator notifications` command, which lists the events of a user's studies and jobs, and configures the
+//! delivery of those events by email.
 
 use clap::Subcommand;
 use tributary_process::println_hint;

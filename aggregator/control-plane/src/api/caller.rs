@@ -89,8 +89,8 @@ impl Caller {
         }
     }
 
-    /// Returns the member if the caller may manage (for example cancel, hold or resume) only their own jobs, and `None`
-    /// if there is no restriction.
+    /// Returns the member who must own a job for this caller to manage it (for example cancel, hold or resume it). This
+    /// is the calling member, or `None` for an operator or local caller, who may manage any job.
     pub fn required_owner(&self) -> Option<&Member> {
         self.member().and_then(required_owner)
     }

@@ -290,6 +290,7 @@ mod tests {
         assert!(Config::parse(&sample.replace("uploads = 4", "uploads = 0")).is_err());
         assert!(Config::parse(&sample.replace("step_seconds = 30", "step_seconds = 0")).is_err());
         let lifetime = sample.replace("\"30d\"", "\"30 days\"");
+        // The error message gives "36h" as an example of a valid lifetime.
         assert!(Config::parse(&lifetime).unwrap_err().contains("36h"));
         // The settings that the sample comments out with `#= ` are valid too.
         let pki: String =

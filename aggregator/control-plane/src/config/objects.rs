@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_is_assumed_at_the_token_service_that_belongs_to_the_bucket() {
+    fn sts_endpoint_defaults_to_that_of_the_buckets_provider() {
         let variables = |name: &str| {
             ["AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE"]
                 .contains(&name)

@@ -1,5 +1,6 @@
-//! Detects whether the service is running on a data directory. The service holds a file lock there until its process
-//! exits, and describes itself in the file. Unlike a port check, this cannot mistake another program for the service.
+//! Detects whether the service (`aggregator serve`) is running on a data directory. The service holds a file lock there
+//! until its process exits, and describes itself in the file. Unlike a port check, this cannot mistake another program
+//! for the service.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -86,6 +86,7 @@ impl KeyBundle {
             CertificateAuthority::from_pem(pem, key, TrustDomain::default()).is_ok()
         };
         let signing = hex::decode(signing.trim()).map(Zeroizing::new);
+        // The only optional files are those of the next certificate authority, which exists during a rotation.
         let has_next = FILES
             .iter()
             .any(|(name, _, is_required)| !is_required && self.files.contains_key(*name));

@@ -1,5 +1,5 @@
-//! Estimates a job's memory and disk use at the aggregator from its plan, to inform the submitter of a large
-//! model.
+//! Estimates a job's memory and disk use at the aggregator from its plan, so that the submitter gets a note if the
+//! model is large.
 
 use std::num::NonZeroUsize;
 
@@ -20,10 +20,10 @@ pub struct ResourceEstimate {
 }
 
 impl ResourceEstimate {
-    /// Estimates a job's use with `uploads` concurrent uploads.
+    /// Estimates a job's memory and disk use with `uploads` concurrent uploads.
     ///
-    /// During a round, memory contains the packed sum, plus the encoded state while an agency fetches it. The peak is
-    /// usually at a restart, when both the encoded and the decoded state are in memory.
+    /// During a round, memory contains the packed sum, plus the encoded model state while an agency fetches it. The
+    /// peak is usually at a restart, when both the encoded and the decoded state are in memory.
     pub fn from_plan(plan: &Plan, training: &TrainingSpec, uploads: NonZeroUsize) -> Self {
         // `Plan::state_bytes` returns the minimum and the maximum size. The estimate uses the maximum.
         let (main_operation, state_bytes) = (plan.main(), plan.state_bytes(training).1 as u64);

@@ -250,7 +250,7 @@ impl JobStatus {
 
     /// Marks the job as stalled by the aggregator, and clears the stale lists of agencies that it was waiting for.
     pub fn mark_stalled(&mut self, why: &str) {
-        // Keep the pause reason of a damaged job, because it will not resume when the store recovers.
+        // Keep the pause reason of a damaged job, because that job will not resume when the store recovers.
         if self.pause_reason == Some(PauseReason::Damaged) {
             return;
         }
@@ -268,7 +268,7 @@ impl JobStatus {
     /// Parses a status from a remote aggregator, replacing control characters with spaces.
     ///
     /// # Errors
-    /// If this is not a status.
+    /// If `json` is not a valid job status.
     pub fn from_remote_json(json: &str) -> Result<Self, serde_json::Error> {
         let mut status: Value = serde_json::from_str(json)?;
         // The job file keeps its newlines, tabs and zero-width joiners and non-joiners.

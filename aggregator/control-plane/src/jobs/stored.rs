@@ -140,6 +140,7 @@ mod tests {
             let job = job_names::find_by_id(&View::unrestricted(&store), id).await.unwrap();
             check_results(&store, &job, &member.parse().unwrap()).await
         };
+        // `ADA` submitted both jobs. The damaged job file does not show whether a study restricts the job's results.
         check("good", EVE).await.unwrap();
         check("damaged", ADA).await.unwrap();
         let error = check("damaged", EVE).await.unwrap_err().to_string();

@@ -29,7 +29,7 @@ pub struct StoredPredecessor {
     pub certificate: Vec<u8>,
 }
 
-/// Checks that a new job can continue the job `id`, without loading its possibly large state.
+/// Checks that a new job can continue the job `id`, without loading the possibly large model state of the job `id`.
 ///
 /// # Errors
 /// [`OperationError::Unknown`] and [`OperationError::Refused`] with the reason.

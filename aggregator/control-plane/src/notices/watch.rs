@@ -25,14 +25,15 @@ use crate::unix_now;
 /// Interval between polls for events.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Maximum interval between checks of conditions. A check reads a row per member, so it runs as rarely as the
-/// configured delays allow.
+/// Maximum interval between checks of conditions. A check reads one database row per agency and user, so it runs as
+/// rarely as the configured delays allow.
 const MAX_CHECK_INTERVAL_SECONDS: u32 = 30;
 
 pub(super) struct EventWatcher {
     dir: DataDir,
     config: Config,
     store: Store,
+    /// The actor in whose name events are logged.
     service: Actor,
     /// The current conditions by deduplication key, each with the event and the time of its first observation.
     observed_conditions: BTreeMap<String, (AuditEvent, Instant)>,
@@ -129,14 +130,14 @@ impl EventWatcher {
             let (first_event, since) =
                 self.observed_conditions.remove(&subject).unwrap_or_else(|| (event.clone(), now));
             // Log a job's current wait reason, but an agency's original disconnection time.
-            let (seconds, to_log) = match event {
+            let (delay_seconds, to_log) = match event {
                 AuditEvent::JobWaits { .. } => (self.config.notices.waits_seconds, event),
                 AuditEvent::AgencyAway { .. } => {
                     (self.config.notices.away_seconds, first_event.clone())
                 }
                 _ => (0, event),
             };
-            if now.saturating_duration_since(since).as_secs() >= u64::from(seconds) {
+            if now.saturating_duration_since(since).as_secs() >= u64::from(delay_seconds) {
                 due_events.push(to_log);
             }
             observed_conditions.insert(subject, (first_event, since));

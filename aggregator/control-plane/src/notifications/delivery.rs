@@ -81,6 +81,7 @@ impl<'a> Delivery<'a> {
         match self.send(member, &address, vec![paragraph], footer).await? {
             Ok(()) => {}
             Err(MailError::Temporary(_)) => {
+                // Clear the code's hash, so that a new code is generated and mailed after `RETRY_PAUSE`.
                 self.store.put_address_code(member, &address, None).await?
             }
             Err(MailError::Refused(_)) => self.store.drop_pending_address(member, &address).await?,
@@ -100,7 +101,7 @@ impl<'a> Delivery<'a> {
         to_mail.retain(|notification| {
             due.contains(&notification.id) && unix_now() - notification.at < GIVE_UP_SECONDS
         });
-        let status = mail_status(self.store, true, member).await?;
+        let is_mail_available = true; let status = mail_status(self.store, is_mail_available, member).await?;
         if let Some(address) = status.address.filter(|_| status.wants_mail && !to_mail.is_empty())
             && has_access(self.store, self.config, member).await?
         {

@@ -49,7 +49,7 @@ pub async fn run(store: &Store, config: &Config, mailer: Option<Mailer>) -> Infa
     }
 }
 
-/// Logs a failure unless the last pass failed too, and waits for the next pass.
+/// Logs a failure unless the previous poll failed too, and waits for the next poll.
 async fn log_first_failure_and_sleep(
     result: Result<(), impl std::fmt::Display>,
     has_failed: &mut bool,
@@ -72,6 +72,7 @@ fn recipient(submitter: &str) -> &str {
 /// user, which revocation changes to a form such as `researcher/eve (revoked 2026-01-02)`.
 async fn has_access(store: &Store, config: &Config, submitter: &str) -> Result<bool, StoreError> {
     let Ok(Member::Person(role, _)) = submitter.parse() else { return Ok(submitter == LOCAL) };
+    // Only single sign-on users have an account. Other users hold their role until they are revoked.
     let Some(account) = store.account_of(submitter).await? else { return Ok(true) };
     Ok(current_roles(store, config.sign_in.as_ref(), &account).await?.contains(&role))
 }

@@ -1,5 +1,5 @@
-//! Ends a project's open jobs and studies: all of them when it closes, or those of removed members, who lose access and
-//! so could not end them themselves.
+//! Ends a project's open jobs and studies: all of them when the project closes, or those of removed members, who lose
+//! access and so could no longer end their own work.
 
 use tributary_job::catalogue::Study;
 use tributary_store::{JobState, Store, StoreError};

@@ -45,6 +45,8 @@ async fn removing_a_member_ends_their_open_jobs_and_studies() {
         store.record_sign_in(&claims, 1).await.unwrap().unwrap();
     }
     change_members(&store, &["group:hearts", "researcher/cy", EVE], &[]).await.unwrap();
+    // `ADA`, an initial member of both projects, and the group `hearts` are removed from `cardio` below. `bob` is a
+    // member only through that group, whereas `cy` is also listed by name.
     let mut cases = Vec::new();
     for (who, project, should_end) in [
         (ADA, "cardio", true),

@@ -14,7 +14,7 @@ pub struct EarlierQuery {
     pub job: String,
     /// The agencies that the job queries.
     pub agencies: Vec<String>,
-    /// The refusals that led to this set of agencies.
+    /// The refusals of earlier jobs with this query. Each refusing agency is left out of `agencies`.
     pub refused: Vec<QueryRefusal>,
     /// Whether the job has finished successfully.
     pub is_done: bool,
@@ -49,7 +49,8 @@ fn find_for_agencies(
         }
         let refusal =
             QueryRefusal::from_status(same_name.first()?).filter(|r| !r.is_about_study())?;
-        // A job that only shares the name may have been refused by an agency that is not listed here.
+        // A job that only shares the name may have been refused by an agency that is not in `agencies`. The search then
+        // ends.
         agencies.remove(agencies.iter().position(|agency| *agency == refusal.agency)?);
         refused.push(refusal);
     }

@@ -7,7 +7,7 @@ use super::columns::bounds;
 
 /// How far a card's bounds may lie outside the median range, as a multiple of that range's width. The median range runs
 /// from the median of the cards' minima to the median of their maxima. If most agencies measure a column in minutes,
-/// that admits a card in seconds, but not one in milliseconds.
+/// this factor admits a card in seconds, but not one in milliseconds.
 const MAX_RANGE_FACTOR: f64 = 100.0;
 
 /// Each column's name with its lowest and highest acceptable bound.

@@ -56,7 +56,7 @@ impl Subject for AnalysisQuery<'_> {
         self.named_columns()
     }
 
-    /// Ignores the SQL options, because an analysis has its own.
+    /// Ignores the SQL options, because an analysis has its own options.
     fn compile(
         &self,
         cards: &[(&Entry, &DatasetCard)],

@@ -1,4 +1,5 @@
-//! Warns when agencies' cards give different units for a column, because sums do not convert them.
+//! Warns when agencies' cards give different units of measurement for a column, because values are summed without
+//! conversion.
 
 use std::collections::BTreeMap;
 

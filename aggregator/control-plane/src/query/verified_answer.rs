@@ -117,7 +117,7 @@ impl VerifiedAnswer {
         self.replay.job_log.rounds.last().map_or(0, |round| round.entry.survivors.len())
     }
 
-    /// Returns the number of failed attempts before the successful one.
+    /// Returns the number of failed attempts in all rounds of the job.
     pub fn failed_attempts(&self) -> usize {
         self.replay.job_log.aborts.len()
     }

@@ -26,12 +26,12 @@ pub enum WaitOutcome {
 }
 
 impl WaitOutcome {
-    /// Derives the outcome from a job's status, or returns `None` to keep waiting. `is_late` is true once the caller
+    /// Derives the outcome from a job's status, or returns `None` to keep waiting. `has_stopped_waiting` is true once the caller
     /// has stopped waiting for missing agencies.
     ///
     /// # Errors
     /// If the job failed for a reason that omitting agencies cannot fix.
-    pub fn from_status(status: &JobStatus, is_late: bool) -> anyhow::Result<Option<Self>> {
+    pub fn from_status(status: &JobStatus, has_stopped_waiting: bool) -> anyhow::Result<Option<Self>> {
         match status.state {
             JobState::Done => Ok(Some(Self::Done)),
             JobState::Failed => {
@@ -44,7 +44,7 @@ impl WaitOutcome {
                 outcome.map(Some).with_context(|| format!("no answer: {}", status.reason))
             }
             JobState::Waiting | JobState::Training => {
-                Ok(MissingAgencies::from_status(status).filter(|_| is_late).map(Self::Missing))
+                Ok(MissingAgencies::from_status(status).filter(|_| has_stopped_waiting).map(Self::Missing))
             }
         }
     }

@@ -86,17 +86,17 @@ pub async fn check_job(
     if let Some(only) = problems.pop() {
         return Err(only);
     }
-    let missing = spec.agencies.iter().filter(|agency| status.exclusion_reason(agency).is_some());
-    let missing: Vec<&str> = missing.map(String::as_str).collect();
+    let without_approval = spec.agencies.iter().filter(|agency| status.exclusion_reason(agency).is_some());
+    let without_approval: Vec<&str> = without_approval.map(String::as_str).collect();
     let mut notes = uncovered_column_notes(view, spec, &status).await?;
     if spec.card.as_ref().is_some_and(|card| card.name_agencies) {
         let why = "the model's documents name the agencies (`name_agencies`)";
         notes.push(format!("note: {why}: the job waits for a data steward at each agency"));
     }
-    if !missing.is_empty() {
+    if !without_approval.is_empty() {
         notes.push(format!(
             "note: study {short_hash} is not approved at {}; `aggregator access status {short_hash}` shows the reasons",
-            missing.join(", ")
+            without_approval.join(", ")
         ));
     }
     Ok(notes)
@@ -169,6 +169,7 @@ async fn uncovered_column_notes(
         }
         let UnpublishedColumns { mut hidden, not_on_card } =
             UnpublishedColumns::from_job(spec, entry.card.as_ref(), person_column);
+        // A study that lists no columns covers only those that the dataset card shows.
         if study.columns.is_empty() {
             hidden.extend(not_on_card);
         }

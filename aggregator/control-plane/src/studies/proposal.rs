@@ -90,6 +90,8 @@ mod tests {
     use super::*;
     use crate::fixtures::catalogue::{CARD, parse_card};
 
+    /// Returns a catalogue entry whose terms have this Data Use Ontology permission and modifier. The modifier `IRB`
+    /// requires ethics approval, and `NCU` permits only non-commercial use.
     fn entry(permission: &str, modifier: &str) -> Entry {
         let card =
             parse_card(&CARD.replace("GRU", permission).replace("NCU", modifier), "nih", "flights");

@@ -38,8 +38,8 @@ impl Coordinator {
         effects
     }
 
-    /// Restarts the acceptance deadline if an agency is busy. The driver calls this when the agency may be busy with
-    /// another job.
+    /// Restarts the acceptance deadline if an agency has replied that it is busy. The driver calls this while another
+    /// job may be the cause.
     pub fn wait_for_busy(&mut self, now: Now) {
         if let Stage::Offering { deadline } = &mut self.stage
             && self.members.iter().any(|member| member.busy.is_some())
@@ -66,7 +66,7 @@ impl Coordinator {
     /// Returns the job's readiness to use a turn.
     pub fn readiness(&self) -> TurnReadiness {
         let u_min = usize::from(self.job.plan().thresholds.u_min);
-        let is_away = |m: &Member| {
+        let is_disconnected_or_deferring = |m: &Member| {
             m.excluded.is_none() && !m.accepted && (!m.connected || m.deferral.is_some())
         };
         match &self.stage {
@@ -75,7 +75,7 @@ impl Coordinator {
             _ if self.halted.is_some() => TurnReadiness::Blocked,
             Stage::Offering { .. } if self.all_accepted() => TurnReadiness::Ready,
             Stage::Waiting { .. } if self.cohort().len() >= u_min => TurnReadiness::Ready,
-            _ if self.members.iter().any(is_away) => TurnReadiness::Blocked,
+            _ if self.members.iter().any(is_disconnected_or_deferring) => TurnReadiness::Blocked,
             _ => TurnReadiness::AwaitingReplies,
         }
     }

@@ -44,9 +44,11 @@ pub struct Coordinator {
     scratch: Scratch,
     state: SpooledState,
     certificate: Option<ResultQc>,
+    /// The hash chain of the job log.
     chain: Chain,
     members: Vec<Member>,
     stage: Stage,
+    /// The number of the newest key epoch, or 0 before the first.
     epoch: u32,
     /// The outcome of the newest key epoch, including the nodes that hold its keys. A node that reports lacking the
     /// keys cannot take part in attempts, but merely claiming to have them never makes a node a key holder.
@@ -66,7 +68,7 @@ pub struct Coordinator {
     draining: bool,
     /// The reason for a halt, after which no attempt begins until the service is restarted.
     halted: Option<String>,
-    /// Set while another job has its turn, so that no attempt begins.
+    /// Set while the scheduler runs another job instead of this one, so that no attempt or key agreement begins.
     on_hold: bool,
     /// Duration in milliseconds of the latest attempt without a dropout.
     last_attempt_millis: u64,
@@ -101,6 +103,7 @@ struct Attempt {
     phase: ServerPhase,
     phase_started: u64,
     deadline: u64,
+    /// The bytes received from the nodes that take part in this attempt.
     bytes_up: u64,
     /// Whether uploads were permitted (the upload grant), after which nodes may have charged privacy budget.
     upload_granted: bool,
@@ -248,6 +251,7 @@ impl Coordinator {
                 member.excluded = Some(why.clone());
             }
         }
+        // `strikes` is the node's number of protocol violations.
         for (node, strikes) in &snapshot.evictions {
             if let Some(member) = coordinator.member_mut(NodeIndex(*node)) {
                 member.strikes = *strikes;

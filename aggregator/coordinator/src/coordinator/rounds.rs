@@ -54,6 +54,7 @@ impl Coordinator {
         }
         let Some(facts) = self.epoch_facts.clone() else { return };
         let attempt = self.next_attempt;
+        // The number of possibly charged attempts beyond one per certified round.
         let repeated = self.total_attempts.saturating_sub(round);
         let next = NextAttempt {
             operation: &operation,
@@ -126,7 +127,8 @@ impl Coordinator {
         }
     }
 
-    /// Persists an attempt's number, in the same transaction as the previous round if that was just certified.
+    /// Persists an attempt's number. If the previous round was just certified, the number is stored in that round's
+    /// transaction.
     fn persist_with_round(&self, effects: &mut Vec<Effect>) {
         let newest = effects.iter_mut().rev().find_map(|effect| match effect {
             Effect::Persist(update) => Some(update),
@@ -254,6 +256,7 @@ impl Coordinator {
             _ => return,
         };
         let frame = message.frame();
+        // Nodes that left during the key agreement receive none of its messages, even if they have reconnected.
         let left = match &self.stage {
             Stage::Keying { left, .. } => left.clone(),
             _ => NodeSet::new(self.job.roster().size()),

@@ -66,28 +66,28 @@ impl Coordinator {
 
     /// Returns why the job is paused, or `None` during a key agreement or round, and after the end.
     pub fn pause(&self) -> Option<PauseReason> {
-        let is_absent = |m: &Member| !m.accepted && m.excluded.is_none();
-        let has_enough = || self.cohort().len() >= usize::from(self.job.plan().thresholds.u_min);
+        let has_yet_to_accept = |m: &Member| !m.accepted && m.excluded.is_none();
+        let has_enough_agencies = || self.cohort().len() >= usize::from(self.job.plan().thresholds.u_min);
         Some(match &self.stage {
             Stage::Keying { .. } | Stage::Running(_) | Stage::Ended { .. } => return None,
             _ if self.halted.is_some() => PauseReason::Halted,
             Stage::Offering { .. } if self.all_accepted() => PauseReason::Turn,
             Stage::Offering { .. } => {
-                let agencies = self.members_where(is_absent);
-                if self.members.iter().all(|m| !is_absent(m) || m.busy.is_some()) {
+                let agencies = self.members_where(has_yet_to_accept);
+                if self.members.iter().all(|m| !has_yet_to_accept(m) || m.busy.is_some()) {
                     PauseReason::AgenciesBusy { agencies }
                 } else {
                     PauseReason::NotAccepted { agencies }
                 }
             }
             Stage::Waiting { .. } if self.draining => PauseReason::Handover,
-            Stage::Waiting { .. } if has_enough() && self.on_hold => PauseReason::Turn,
-            Stage::Waiting { .. } if has_enough() => PauseReason::NextAttempt,
+            Stage::Waiting { .. } if has_enough_agencies() && self.on_hold => PauseReason::Turn,
+            Stage::Waiting { .. } if has_enough_agencies() => PauseReason::NextAttempt,
             Stage::Waiting { .. } => {
-                let agencies = self.members_where(is_absent);
+                let agencies = self.members_where(has_yet_to_accept);
                 // After a restart, connected agencies need a moment to answer the offer again.
                 let awaits_reply = |m: &Member| m.connected && m.deferral.is_none();
-                let all_await_reply = self.members.iter().all(|m| !is_absent(m) || awaits_reply(m));
+                let all_await_reply = self.members.iter().all(|m| !has_yet_to_accept(m) || awaits_reply(m));
                 if all_await_reply && !agencies.is_empty() {
                     PauseReason::NotAccepted { agencies }
                 } else {

@@ -18,7 +18,8 @@ const RECENT_ROUNDS: usize = 20;
 /// The metrics on a job's page.
 #[derive(Debug, Default)]
 pub struct JobMetrics {
-    /// The maximum epsilon, including all spare attempts. `None` for a job without noise.
+    /// The maximum epsilon, including all spare attempts (the retries that the plan allows). `None` for a job without
+    /// noise.
     pub reserved: Option<Epsilon>,
     /// The cumulative epsilon after each logged round.
     pub spent: Vec<f64>,
@@ -123,6 +124,7 @@ pub(crate) mod tests {
         add_queued_job(store, id).await;
         let key = Identity::generate().unwrap();
         let manifest = manifest(JobSpec::from_toml(JOB).unwrap());
+        // Replace the fixture's placeholder aggregator key with the key that signs the job log.
         let manifest = manifest.replace(&"63".repeat(32), &key.verifying_key().to_string());
         let bytes = tributary_job::Job::from_canonical(&manifest).unwrap().initial_state().encode();
         let round = |round: u32| {

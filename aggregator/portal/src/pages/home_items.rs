@@ -124,7 +124,7 @@ fn agencies_in_states(status: &StudyStatus, states: &[ApprovalState]) -> Option<
 /// Returns the items that need the visitor's action: disconnected agencies and stalled jobs for an operator, and
 /// expiries for a study's owner. `now` is in Unix seconds, and `owns` tests whether a submitter is the visitor.
 pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> Vec<Item> {
-    let mut all = Vec::new();
+    let mut items = Vec::new();
     if let Some(agencies) = &overview.agencies {
         for (has_certificate, badge_label, remedy) in [
             (
@@ -142,12 +142,12 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
             let disconnected =
                 disconnected.filter(|(one, _)| one.certificate.is_some() == has_certificate);
             let disconnected = names(disconnected.map(|(one, _)| one.agency.as_str()));
-            all.extend(disconnected.map(|disconnected| {
+            items.extend(disconnected.map(|disconnected| {
                 Item::plain((Tone::Failure, badge_label), disconnected, remedy)
             }));
         }
         let stalled = overview.running.jobs.iter().filter(|job| job.stalled);
-        all.extend(
+        items.extend(
             stalled.map(|job| Item { kind: (Tone::Failure, "stalled"), ..Item::job(job, None) }),
         );
     }
@@ -166,14 +166,14 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
                 )
             })
         };
-        all.extend(note.map(|note| Item::study((Tone::Waiting, "ends soon"), status, note)));
+        items.extend(note.map(|note| Item::study((Tone::Waiting, "ends soon"), status, note)));
         let ended = agencies_in_states(status, &[ApprovalState::Ended]);
         let note = ended.map(|agency_names| {
             format!("Approvals have ended at {agency_names}: data stewards can renew them.")
         });
-        all.extend(note.map(|note| Item::study((Tone::Failure, "ended"), status, note)));
+        items.extend(note.map(|note| Item::study((Tone::Failure, "ended"), status, note)));
     }
-    all
+    items
 }
 
 /// Returns the items for studies that await an agency's decision.

@@ -70,7 +70,7 @@ pub const PAGES: &[Rule] = &[
         "Run query",
         "Run an SQL query at all agencies that have a dataset, with a preview of the privacy cost.",
     ),
-    // An answer is computed from its query's evidence, which every role may fetch.
+    // An answer is computed from its query's evidence, which every user role may fetch.
     unlisted("/answers/{job}", Audience::CallersOf(EVIDENCE)),
     unlisted("/answers/{job}/again", Audience::CallersOf(SUBMIT)),
     unlisted("/answers/{job}/{file}", Audience::CallersOf(EVIDENCE)),

@@ -1,4 +1,5 @@
-//! Runs CPU-intensive page work on blocking threads with limited concurrency, because rounds run in the same process.
+//! Runs CPU-intensive page work on blocking threads with limited concurrency, so that it leaves CPU time for the secure
+//! aggregation rounds, which run in the same process.
 
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;

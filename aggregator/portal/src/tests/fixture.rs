@@ -25,7 +25,7 @@ pub(super) const SQL: &str = "SELECT COUNT(*) AS n, AVG(dep_delay) AS late FROM 
 /// The agencies other than `nih`.
 const OTHER_AGENCIES: [&str; 5] = ["cdc", "doe", "ed", "hud", "va"];
 
-/// The key of the agency with this number, from 1.
+/// Returns an agency's signing identity. `seed` is the agency's number, starting at 1.
 pub(super) fn key(seed: u8) -> Identity {
     Identity::from_seed(&[seed; 32]).unwrap()
 }

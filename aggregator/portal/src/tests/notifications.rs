@@ -18,6 +18,7 @@ async fn the_page_shows_own_notifications_as_text() {
     assert!(page.contains("refused: &lt;script&gt;no") && page.contains("sends no mail"), "{page}");
     assert!(site.get("/notifications", &eve).await.contains("no notifications yet"));
 
+    // A mail address is refused, because this aggregator is not configured to send mail.
     let refused = site.post("/notifications", &bob, "address=bob%40example.gov").await;
     assert!(status(&refused) == 400 && refused.contains("ask its operator"), "{refused}");
     assert_eq!(status(&site.post("/notifications", &bob, "wants_mail=false").await), 303);

@@ -59,11 +59,13 @@ async fn page_shows_absent_agencies_expiries_versions_people_and_projects() {
     };
     site.store.put_details(&details).await.unwrap();
     let page = site.get("/operations", &bob).await;
+    // All six agencies of the fixture are connected.
     assert!(section(&page, "Health").contains("healthy") && page.contains("6 of 6"), "{page}");
 
     for (agency, seed, days) in [("due", 20, 3), ("soon", 21, 20), ("later", 22, 80)] {
         enrol(&site.store, agency, seed, now + days * SECONDS_PER_DAY + 3600, 90).await;
     }
+    // `later` connects with an HTML script as its software version, and `va` disconnects.
     let session = ConnectedAgency { agency: "later".into(), since: 1, software: SCRIPT.into() };
     site.store.change_connected("", &[session], Some(&["va".to_owned()])).await.unwrap();
     let page = site.get("/operations", &bob).await;
@@ -102,6 +104,7 @@ async fn page_shows_absent_agencies_expiries_versions_people_and_projects() {
     assert!(people.contains("researcher/ada") && !people.contains("operator/bob"), "{people}");
     assert!(section(&found, "Agencies").contains("None found"));
 
+    // This certificate expires in 29 days, but is not listed, because it is not yet in the last third of its lifetime.
     enrol(&site.store, "fresh", 23, now + 29 * SECONDS_PER_DAY, 30).await;
     let page = site.get("/operations", &bob).await;
     assert!(section(&page, "Agencies").contains("fresh"));

@@ -31,6 +31,7 @@ async fn store_decision(site: &Site, agency: &str, answer: &str, ago: i64, days:
 async fn home_page_shows_open_work_and_recent_changes_for_each_role() {
     let site = Site::start("public_catalogue = true").await;
     store_decision(&site, "nih", "approved", 1, 3).await;
+    // This decision is too old to be listed as a recent change.
     store_decision(&site, "cdc", "approved", 40, 300).await;
     store_decision(&site, "va", "refused", 2, 0).await;
     let mut connected = site.store.connected().await.unwrap();
@@ -130,20 +131,20 @@ async fn query_without_a_study_gets_a_study_suggestion() {
     for agency in ["nih", "va", "doe", "hud"] {
         store_decision(&site, agency, "approved", 0, 99).await;
     }
-    let covers = suggestion(&ada, "").await;
-    assert!(covers.contains(&format!("name=\"study\" value=\"{}\"", site.study)), "{covers}");
+    let suggestion_after_approval = suggestion(&ada, "").await;
+    assert!(suggestion_after_approval.contains(&format!("name=\"study\" value=\"{}\"", site.study)), "{suggestion_after_approval}");
     assert_eq!(suggestion(&ada, &site.study).await, "");
 
     let submitted = site.post("/ask", &ada, fields).await;
     let answer_url = header(&submitted, "location");
     let step = "offering; not yet: va (not-approved)".to_owned();
     let progress = tributary_coordinator::Progress { step, ..Default::default() };
-    let waits = Commit {
+    let deferral_commit = Commit {
         state: Some((JobState::Training, String::new())),
         progress: Some(serde_json::to_string(&progress).unwrap()),
         ..Commit::default()
     };
-    site.store.commit(answer_url.trim_start_matches("/answers/"), &waits).await.unwrap();
+    site.store.commit(answer_url.trim_start_matches("/answers/"), &deferral_commit).await.unwrap();
     assert!(site.get(answer_url, &ada).await.contains(&format!("/ask?study={}", site.study)));
     assert!(!site.get(answer_url, &bob).await.contains("names no study"));
 }

@@ -89,9 +89,9 @@ async fn no_page_reveals_a_project_to_a_non_member() {
         let [hidden_url, absent_url] =
             [hidden, absent].map(|name| address.replace(placeholder, name));
         let body = |answer: &str| answer.split_once("\r\n\r\n").unwrap().1.to_owned();
-        let (page, other) = (site.get(&hidden_url, &eve).await, site.get(&absent_url, &eve).await);
-        assert_eq!((status(&page), status(&other)), (404, 404), "{hidden_url}: {page}");
-        assert_eq!(body(&page).replace(hidden, absent), body(&other), "{hidden_url}");
+        let (page, absent_page) = (site.get(&hidden_url, &eve).await, site.get(&absent_url, &eve).await);
+        assert_eq!((status(&page), status(&absent_page)), (404, 404), "{hidden_url}: {page}");
+        assert_eq!(body(&page).replace(hidden, absent), body(&absent_page), "{hidden_url}");
         assert!(
             [404, 405].contains(&status(&site.post(&hidden_url, &eve, "").await)),
             "{hidden_url}"
@@ -105,20 +105,21 @@ async fn no_page_reveals_a_project_to_a_non_member() {
     }
     // These pages could mention the project indirectly: lists, a job that waits for a hidden job, and the form for a
     // query that has already run in the project.
-    let ask = pages::queries::ask::form_url(fixture::SQL) + "&project=none";
-    for address in ["/jobs", "/jobs?words=toy", "/jobs/open", "/studies", "/projects", &ask] {
+    let query_form_url = pages::queries::ask::form_url(fixture::SQL) + "&project=none";
+    for address in ["/jobs", "/jobs?words=toy", "/jobs/open", "/studies", "/projects", &query_form_url] {
         let page = site.get(address, &eve).await;
         assert!(
             status(&page) == 200 && !reveals_project(&page, &site, &study),
             "{address}: {page}"
         );
+        // The auditor is left out, because auditors may not open the query form.
         for (member, cookie) in &insiders[..2] {
             let page = site.get(address, cookie).await;
             assert!(reveals_project(&page, &site, &study), "{member}, {address}: {page}");
         }
     }
-    assert!(!site.get(&ask, &eve).await.contains("run before"));
-    assert!(site.get(&ask, &insiders[0].1).await.contains("run before"));
+    assert!(!site.get(&query_form_url, &eve).await.contains("run before"));
+    assert!(site.get(&query_form_url, &insiders[0].1).await.contains("run before"));
 }
 
 #[tokio::test]
@@ -324,6 +325,7 @@ fn pages_and_calls_never_bypass_the_view() {
     {
         sources(&root.join(name), &mut found);
     }
+    // The search must have found the source files, or the check below would pass trivially.
     assert!(found.len() > 20);
     // The operations page is exempt: operators see every project, and `tests::operations` checks that only they can
     // open it.

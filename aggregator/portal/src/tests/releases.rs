@@ -34,8 +34,8 @@ async fn signed_release_downloads_as_one_tar_and_records_the_recipient() {
 
     let all_permits =
         site.releases.clone().try_acquire_many_owned(MAX_RELEASE_DOWNLOADS as u32).unwrap();
-    let later = site.get("/models/over/release.tar", &ada).await;
-    assert!(status(&later) == 503 && later.contains("try again in a minute"), "{later}");
+    let rejected = site.get("/models/over/release.tar", &ada).await;
+    assert!(status(&rejected) == 503 && rejected.contains("try again in a minute"), "{rejected}");
     drop(all_permits);
     let response = site.exchange("GET", "/models/over/release.tar", &ada, "").await;
     let (head, body) = parts(&response);
@@ -59,6 +59,7 @@ async fn signed_release_downloads_as_one_tar_and_records_the_recipient() {
     let exports = site.store.exports(Some("over")).await.unwrap().into_iter();
     let exports: Vec<_> = exports.map(|one| (one.member, hex::encode(one.sha256))).collect();
     let expected = ("researcher/ada".to_owned(), sha256(&model));
+    // The tar archive and the model file were each recorded as one export.
     assert_eq!(exports, [expected.clone(), expected]);
     assert_eq!(status(&site.get("/models/runs/release.tar", &ada).await), 409);
 }

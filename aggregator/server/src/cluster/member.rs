@@ -20,6 +20,7 @@ pub(crate) struct Member {
     pub(crate) cluster: Arc<Cluster>,
     /// The session relay, if `[cluster]` is configured.
     pub(crate) relay: Option<Relay>,
+    /// The listener for sessions that other processes relay to this one.
     listener: Option<TcpListener>,
     process: Process,
     /// Dedicated database connections, so that jobs cannot delay a lease renewal.

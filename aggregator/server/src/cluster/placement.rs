@@ -40,23 +40,23 @@ pub(crate) fn place_jobs<'a>(
     }
     let mut placement = Placement { groups: Vec::new(), agency_processes: sessions.clone() };
     for group in groups(jobs) {
-        let members = || group.iter().map(|index| &jobs[*index]);
-        let agencies = || members().flat_map(|job| job.agencies);
-        let started_jobs = members().filter(|job| job.has_started);
+        let group_jobs = || group.iter().map(|index| &jobs[*index]);
+        let agencies = || group_jobs().flat_map(|job| job.agencies);
+        let started_jobs = group_jobs().filter(|job| job.has_started);
         // Running jobs stay with their owner.
         let assigned_process =
-            started_jobs.clone().chain(members()).find_map(|job| job.owner).or_else(|| {
-                let training = members().filter(|job| !job.is_query).count();
+            started_jobs.clone().chain(group_jobs()).find_map(|job| job.owner).or_else(|| {
+                let training_job_count = group_jobs().filter(|job| !job.is_query).count();
                 // A group with only queries ignores the processes' training load, because a query finishes faster than
                 // sessions can move to another process.
                 let cost = |process: &&'a str| {
                     let local_agencies =
                         agencies().filter(|name| sessions.get(name.as_str()) == Some(process));
-                    let training_load = load.get(process).filter(|_| training > 0);
+                    let training_load = load.get(process).filter(|_| training_job_count > 0);
                     (training_load.copied().unwrap_or(0), Reverse(local_agencies.count()), *process)
                 };
                 let chosen = processes.iter().copied().min_by_key(cost)?;
-                *load.entry(chosen).or_default() += training;
+                *load.entry(chosen).or_default() += training_job_count;
                 Some(chosen)
             });
         let Some(assigned_process) = assigned_process else { continue };
@@ -145,7 +145,7 @@ mod tests {
             // is handed over.
             (&["ab runs A", "cd runs B", "bce waits"], "AAA", "AABBA-"),
             (&["ab runs A", "cd runs", "bce waits A"], "AAA", "AAAAA-"),
-            // A job that was claimed in a race but has not started takes no agency from a running job.
+            // Process `B` owns a queued job that shares agency `b` with a job running at `A`. Both jobs go to `A`.
             (&["bc waits B", "ab runs A"], "AA", "AAABB-"),
         ] {
             assert_eq!(

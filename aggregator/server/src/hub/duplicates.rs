@@ -33,11 +33,11 @@ impl Hub {
         hello: &Hello,
         known: Option<LedgerMark>,
     ) -> bool {
-        let live = self.sessions.get(agency).and_then(|session| session.hello.process);
-        let (Some(live), Some(process)) = (live, hello.process) else { return false };
+        let connected_process = self.sessions.get(agency).and_then(|session| session.hello.process);
+        let (Some(connected_process), Some(process)) = (connected_process, hello.process) else { return false };
         let is_longer =
-            hello.ledger.zip(known).is_some_and(|(own, known)| own.entries > known.entries);
-        live != process
+            hello.ledger.zip(known).is_some_and(|(reported, known)| reported.entries > known.entries);
+        connected_process != process
             && is_longer
             && self.duplicates.asked_to_compare.insert(agency.to_owned(), process) != Some(process)
     }
@@ -123,7 +123,8 @@ mod tests {
                 "a newer session of this agency has connected"
             );
         }
-        // A copy takes over. The replaced process receives the reason, and again on each reconnection.
+        // A copy (process 3) takes over. Process 2 receives the reason when it is replaced, and again on each
+        // reconnection.
         for text in
             [admit(3, true).unwrap(), admit(2, true).unwrap_err(), admit(2, true).unwrap_err()]
         {
@@ -133,7 +134,8 @@ mod tests {
                 "{text}"
             );
         }
-        // The newer process still takes precedence after it reconnects.
+        // Process 2 is admitted while process 3 is disconnected, but process 3 takes precedence again when it
+        // reconnects.
         assert!(admit(2, false).is_ok() && admit(3, true).is_ok());
         assert!(admit(2, true).is_err());
         // Nodes with older software send no process identifier.

@@ -173,6 +173,7 @@ mod tests {
         }
         // An unknown job hash from a node must not cause all jobs to be read again.
         hub.store.close().await;
+        // Any read from the closed store would fail.
         assert_eq!(hub.job_state_by_hash(&hash("unknown")).await.unwrap(), None);
         hub.started_jobs.insert(hash("next"), "next");
         assert!(

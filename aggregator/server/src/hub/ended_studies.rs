@@ -35,18 +35,19 @@ impl StudyDelivery {
             return;
         }
         // `member_of` strips the suffix that marks a revoked member, so the two names differ only after a revocation.
-        let who = member_of(submitter);
-        let what = match (who == submitter, &study.project) {
+        let requester = member_of(submitter);
+        let reason = match (requester == submitter, &study.project) {
             (false, _) => "no longer has access",
             (true, None) => "has closed it or has lost their role",
             (true, Some(_)) => "has closed it or has left its project",
         };
-        self.ended = Some(Text::clipped(format!("{who}, who requested the study, {what}")));
+        self.ended = Some(Text::clipped(format!("{requester}, who requested the study, {reason}")));
     }
 }
 
 impl Hub {
-    /// Sends each study's end to the agencies that have not received it in their current session.
+    /// Announces the end of each ended study to the agencies that know the study and have not been notified in their
+    /// current session.
     pub(super) fn send_study_ends(&mut self) {
         if !self.studies.all.iter().any(|known| known.delivery.ended.is_some()) {
             return;

@@ -14,8 +14,8 @@ const WRITES_PER_TICK: usize = 32;
 pub(super) type UnwrittenLimits = BTreeMap<String, Option<String>>;
 
 impl Hub {
-    /// Clears an agency's limits when a session starts, because it may have stopped publishing them or downgraded its
-    /// software.
+    /// Clears an agency's limits when a session starts, because the agency may have stopped publishing them or
+    /// downgraded its software.
     pub(super) fn forget_limits(&mut self, agency: &str) {
         self.unwritten_limits.insert(agency.to_owned(), None);
     }

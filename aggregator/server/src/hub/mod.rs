@@ -55,9 +55,12 @@ pub struct Hub {
     metrics: Arc<Metrics>,
     writer: Writer,
     timeouts: Timeouts,
+    /// The resource limits for a single job.
     capacity: Capacity,
+    /// The limits on concurrent training jobs.
     limits: Limits,
     started: Instant,
+    /// The session of each connected node, by agency name.
     sessions: HashMap<String, Session>,
     /// Running jobs, in start order.
     jobs: Vec<jobs::RunningJob>,
@@ -81,6 +84,7 @@ pub struct Hub {
     suspected_deadlock: Option<jobs::SuspectedDeadlock>,
     /// Cluster state; `None` with SQLite, which has a single process.
     sharing: Option<ownership::ClusterJobs>,
+    /// Time-slices jobs that share an agency.
     turns: Turns,
     query_order: query_order::QueryOrder,
     /// When offers were last repeated to busy agencies.
@@ -91,12 +95,14 @@ pub struct Hub {
     outage_log_throttle: LogThrottle,
     /// Notified when a job is submitted.
     submitted: Arc<Notify>,
+    /// Whether shutdown has begun, so that no new attempt or job may start.
     draining: bool,
     duplicates: duplicates::DuplicateNodes,
     ledgers: ledger_heads::LedgerHeads,
     withdrawals: withdrawals::PendingWithdrawals,
     stored_presence: presence::StoredPresence,
     recorded_sessions: cards::RecordedSessions,
+    /// The agencies' published policy limits that are not stored yet.
     unwritten_limits: limits::UnwrittenLimits,
     studies: studies::KnownStudies,
     started_jobs: ended_jobs::StartedJobs,
@@ -174,9 +180,9 @@ impl Hub {
         Self { submitted, ..self }
     }
 
-    /// Runs until every sender is dropped or `stop` resolves. After `stop` resolves, running attempts may continue for
-    /// at most the duration `drain`, and no new attempt starts. State is always durable, so only unfinished attempts
-    /// are lost. All work waits while the disk rejects writes.
+    /// Runs until every sender of `messages` is dropped or `stop` resolves. After `stop` resolves, running attempts may
+    /// continue for at most the duration `drain`, and no new attempt starts. State is always durable, so only
+    /// unfinished attempts are lost. All work waits while the disk rejects writes.
     ///
     /// # Errors
     /// If the whole database is damaged, or shutdown is requested while the disk rejects writes.
@@ -288,6 +294,7 @@ impl Hub {
         let problem = blocking(|| disk::find_write_problem(self.store.folder()));
         let database_problem = self.store.server_problem().await.map(|problem| problem.to_string());
         let problem = problem.map(|problem| problem.to_string()).or(database_problem);
+        // Free the disk space of idle scratch files if storage has a problem or no training job is running.
         if problem.is_some() || self.jobs.iter().all(|job| job.spec.is_query()) {
             blocking(|| self.writer.scratch_folder.close_idle());
         }

@@ -196,8 +196,8 @@ impl Hub {
         false
     }
 
-    /// Reloads a disconnected agency's ledger head and study answers, which it may have updated through another
-    /// process.
+    /// Reloads a disconnected agency's budget ledger head and decisions on studies, which the agency may have updated
+    /// through another process.
     pub(super) async fn reload_agency_state(&mut self, agency: &str) -> Result<(), StoreError> {
         if self.sharing.is_none() || self.sessions.contains_key(agency) {
             return Ok(());

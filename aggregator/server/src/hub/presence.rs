@@ -25,6 +25,8 @@ impl Hub {
             software: session.hello.software_version.to_string(),
         });
         let connected: Vec<ConnectedAgency> = connected.collect();
+        // On the first write this is `None`, which makes the store delete all earlier sessions under this process's
+        // name.
         let disconnected = stored.map(|stored| {
             let disconnected = stored.keys().filter(|agency| !self.sessions.contains_key(*agency));
             disconnected.cloned().collect::<Vec<_>>()

@@ -30,6 +30,7 @@ impl Hub {
         }
         self.interrupted_jobs.retain(|id| unfinished_ids.contains(id.as_str()));
         self.jobs.iter_mut().for_each(|job| job.tick(unfinished_ids.contains(job.id.as_str())));
+        // A process that is shutting down starts and resumes no jobs.
         if self.draining {
             return Ok(());
         }
@@ -69,7 +70,8 @@ impl Hub {
         let Some(job) = job else { return Ok(()) };
         match tributary_job::json::parse_manifest(job.manifest.as_deref().unwrap_or_default()) {
             Ok(manifest) => {
-                // Closing the sessions makes the nodes reconnect and report their progress to the new task.
+                // Closing the sessions makes the nodes reconnect and report their progress to the job's new task, which
+                // `spawn_job` starts.
                 if self.interrupted_jobs.remove(id) {
                     manifest
                         .spec

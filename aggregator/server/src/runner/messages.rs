@@ -114,7 +114,7 @@ pub(crate) struct View {
     pub(crate) in_attempt: bool,
     /// Duration of the job's latest attempt, in milliseconds.
     pub(crate) last_attempt_millis: u64,
-    /// The job's reservations at its agencies; `None` for a query and during startup.
+    /// The job's reservations of privacy budget and memory at its agencies; `None` for a query and during startup.
     pub(crate) claim: Option<Arc<Claim>>,
 }
 

@@ -34,10 +34,12 @@ struct Runner {
     id: String,
     context: Context,
     coordinator: Coordinator,
+    /// Converts between session frames and the coordinator's events and effects.
     bridge: Bridge,
     clock: Clock,
     /// Agencies of the roster that have a session.
     links: HashMap<String, Link>,
+    /// The agencies' source statements, which record the provenance of their data.
     sources: sources::Sources,
     started_at: Instant,
     /// The coordinator's protocol stage at the last metrics update.
@@ -209,6 +211,7 @@ impl Runner {
                 let text = reasons::job_log_text(job.reason, job.reason_code.as_deref());
                 self.handle_event(Event::Cancelled(text)).await
             }
+            // This task has not finished the job, so another process must have done so.
             Ok(Some(job)) if job.state == JobState::Done => {
                 Err(StoreError::NotOwner(self.id.clone()).into())
             }
@@ -231,8 +234,8 @@ impl Runner {
     /// Publishes the job's state, and wakes the hub if scheduling may depend on it.
     fn publish_view(&self, view: &watch::Sender<View>, handled: u64, affects_turn: bool) {
         let (previous_view, job) = (view.borrow().clone(), &self.coordinator);
-        // The claim (the job's reservations at its agencies) is fixed after the offer phase, so it is not recomputed
-        // for every frame.
+        // The claim (the job's reservations of privacy budget and memory at its agencies) is fixed after the offer
+        // phase, so it is not recomputed for every frame.
         let may_change = !self.is_query() && (previous_view.is_offered || job.is_offered());
         let claim = may_change.then(|| Arc::new(job.claim(self.context.rank)));
         let new_view = View {

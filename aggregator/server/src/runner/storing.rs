@@ -1,4 +1,4 @@
-//! Writes state while rounds run. If the store is temporarily unavailable, a write waits and retries until it recovers.
+//! Writes state while rounds run. If the store is temporarily unavailable, a write is retried until the store recovers.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError};

@@ -40,7 +40,7 @@ impl Totals {
             values.len() == encoding.shape().length && is_finite,
             "the published sum does not belong to this analysis"
         );
-        let (block, rest) = values.split_at(encoding.block_length);
+        let (cell_sums, rest) = values.split_at(encoding.block_length);
         let cell = |(index, value): (usize, &f64)| {
             let sum = value / encoding.scale;
             let squares =
@@ -52,7 +52,7 @@ impl Totals {
             .filter(|count| **count >= MIN_COUNT_DEVIATIONS * noise)
             .map(|count| count.round());
         Ok(Self {
-            cells: block.iter().enumerate().map(cell).collect(),
+            cells: cell_sums.iter().enumerate().map(cell).collect(),
             noise: noise / encoding.scale,
             left_out,
         })

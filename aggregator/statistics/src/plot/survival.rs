@@ -60,7 +60,8 @@ pub fn survival_curves(plot: &SurvivalPlot) -> Figure {
     let points = || plot.series.iter().flat_map(|series| &series.points);
     let last_time = points().map(|(time, _)| *time).fold(0.0, f64::max);
     let lowest = points().map(|(_, [_, low, _])| *low).fold(1.0, f64::min);
-    // Start the axis above 0 for rare events, whose curves would otherwise look flat.
+    // Start the axis above 0 for rare events, whose curves would otherwise look flat. The start is rounded down to a
+    // multiple of 0.05.
     let axis_min = if lowest > 0.6 { ((lowest * 20.0).floor() / 20.0).min(0.95) } else { 0.0 };
     let x_scale = Scale::new((0.0, last_time), (left, right));
     let y_scale = Scale::new((axis_min, 1.0), (PLOT_BOTTOM, PLOT_TOP));
@@ -111,6 +112,7 @@ pub fn survival_curves(plot: &SurvivalPlot) -> Figure {
     let mut previous_x = f64::NEG_INFINITY;
     for (column, (time, label)) in plot.ticks.iter().enumerate() {
         let x = x_scale.at(*time);
+        // Skip a tick whose label or numbers at risk could overlap those of the previous tick.
         if x - previous_x < cell_width {
             continue;
         }

@@ -126,8 +126,8 @@ pub(super) fn resolve_quantity(expression: &Expression, schema: &Schema) -> Resu
 }
 
 /// Resolves the outcome. For a category with two values, the value that means "yes" is coded as 1. If neither means
-/// "yes", the alphabetically later value is coded as 1, as in R. If `is_binary`, the larger of two numeric codes is
-/// coded as 1.
+/// "yes", the alphabetically later value is coded as 1, as in R. If `is_binary` is set, and a numeric column has
+/// exactly two values and a bound outside 0 to 1, the larger value is coded as 1.
 pub(super) fn resolve_outcome(
     expression: &Expression,
     schema: &Schema,

@@ -90,6 +90,7 @@ pub(super) fn warn_about_codes(model: &Regression, schema: &Schema) -> Vec<Strin
     let numeric_inputs = model.inputs.iter().filter(|input| {
         !schema.is_local && input.levels.is_empty() && input.quantity.operations.is_empty()
     });
+    // With only two codes, treating the column as a number is equivalent to treating it as a category.
     let has_codes = |name: &&String| matches!(column_kind(schema, name), Ok(ColumnKind::Number { values: Some(codes), .. }) if codes.len() > 2);
     let names = numeric_inputs.map(|input| &input.quantity.column).filter(has_codes);
     names.map(|name| format!("The dataset cards list {name} as codes, but the model uses it as a number. Write C({name}) for a category.")).collect()

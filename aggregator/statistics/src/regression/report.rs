@@ -51,16 +51,16 @@ impl Term<'_> {
     }
 
     fn to_json(&self, has_ratio: bool) -> Value {
-        let linear = |index: usize| self.interval(false).map(|interval| interval[index]);
+        let coefficient = |index: usize| self.interval(false).map(|interval| interval[index]);
         let ratio = |index: usize| {
             self.interval(true).filter(|_| has_ratio).map(|interval| interval[index])
         };
         json!({
             "term": self.name,
-            "estimate": linear(0),
+            "estimate": coefficient(0),
             "std_error": self.result.ok().map(|(_, std_error)| std_error),
-            "low": linear(1),
-            "high": linear(2),
+            "low": coefficient(1),
+            "high": coefficient(2),
             "p_value": self.p_value(),
             "ratio": ratio(0),
             "ratio_low": ratio(1),
@@ -73,6 +73,8 @@ impl Term<'_> {
         let Some([estimate, low, high]) = self.interval(is_ratio) else {
             return [self.name.to_owned(), "withheld".to_owned(), String::new(), String::new()];
         };
+        // `width` determines the number of decimals. For a ratio it is capped at the estimate, so that a wide interval
+        // does not cause a small ratio to be rounded to zero.
         let width = if high > low {
             (high - low).min(if is_ratio { estimate } else { f64::MAX })
         } else {
@@ -151,6 +153,7 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
     let has_no_term = |(column, level): &(String, &String)| {
         terms.iter().all(|term| term.name != format!("{column}={level}"))
     };
+    // The first level of a categorical column is its reference level, unless the model has a term for that level.
     let references: Vec<(String, &String)> = categories.chain(agency).filter(has_no_term).collect();
     let persons = context.records_per_person.map(|_| fit.counts.units);
 

@@ -1,4 +1,5 @@
-//! End-to-end tests of regression, from the formula's text to the report.
+//! End-to-end tests of regression, from the formula's text to the report. A `Row` holds `time`, `event`, `arm`, `stage`
+//! and `weight`, with each category stored as its index.
 
 use serde_json::Value;
 use tributary_analyses::{PublishedSum, Sensitivity, Table, sum_units};
@@ -126,6 +127,7 @@ fn a_two_by_two_table_gives_the_odds_ratio_with_woolfs_standard_error() {
     let report = run(&["event ~ arm", "--family=logistic"], &rows, 0.0).unwrap();
     let term = &report.json["terms"][1];
     let variance: f64 = 1.0 / 30.0 + 1.0 / 70.0 + 1.0 / 60.0 + 1.0 / 40.0;
+    // The odds are 60 / 40 in arm b and 30 / 70 in arm a.
     assert_close(&term["ratio"], 3.5);
     assert_close(&term["std_error"], variance.sqrt());
     assert_close(&report.json["covariance"][1][1], variance);
@@ -140,6 +142,7 @@ fn a_two_by_two_table_gives_the_odds_ratio_with_woolfs_standard_error() {
 
 #[test]
 fn an_empty_level_is_an_error_without_noise_and_withheld_with_noise() {
+    // No row of `two_by_two` has stage III, whose term has the index 3.
     let options = ["event ~ arm + stage", "--family=logistic"];
     let error = run(&options, &two_by_two(), 0.0).unwrap_err().to_string();
     assert!(error.contains("no usable row has stage=III"), "{error}");

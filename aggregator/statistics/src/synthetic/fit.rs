@@ -15,8 +15,8 @@ pub(super) const CLASSES: usize = 512;
 /// The range of the number of optimiser steps. Less noisy counts allow more steps before the fit reproduces the noise.
 const STEP_RANGE: (f64, f64) = (260.0, 500.0);
 
-/// Upper limit on the number of steps times the total number of cells in the marginal tables. It keeps the largest fit
-/// to a few seconds.
+/// Upper limit on the product `steps * cells`, where `cells` is the total number of cells in the marginal tables. It
+/// keeps the largest fit to a few seconds.
 const MAX_WORK: f64 = 2e7;
 
 const LEARNING_RATE: f32 = 0.05;
@@ -50,7 +50,7 @@ impl Mixture {
         let mut logits = initial_logits(counts, random);
         let zeros: Vec<Vec<PerClass>> =
             logits.iter().map(|bins| vec![[0.0; CLASSES]; bins.len()]).collect();
-        let (mut gradients, mut means, mut squares) = (zeros.clone(), zeros.clone(), zeros.clone());
+        let (mut gradients, mut first_moments, mut second_moments) = (zeros.clone(), zeros.clone(), zeros.clone());
         let mut model = Self { probabilities: zeros };
         let min_noise = counts.tables.iter().map(|table| table.noise).fold(f64::INFINITY, f64::min);
         let rows = counts.rows.max(counts.rows_noise).max(1.0);
@@ -68,10 +68,10 @@ impl Mixture {
                 (1.0 / (1.0 - ADAM_BETAS.0.powi(step)), 1.0 / (1.0 - ADAM_BETAS.1.powi(step)));
             for (column, gradient) in gradients.iter_mut().enumerate() {
                 backpropagate_softmax(&model.probabilities[column], gradient);
-                let moments = means[column]
+                let moments = first_moments[column]
                     .as_flattened_mut()
                     .iter_mut()
-                    .zip(squares[column].as_flattened_mut());
+                    .zip(second_moments[column].as_flattened_mut());
                 let parameters =
                     logits[column].as_flattened_mut().iter_mut().zip(gradient.as_flattened());
                 for ((logit, gradient), (mean, square)) in parameters.zip(moments) {

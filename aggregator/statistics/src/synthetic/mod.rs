@@ -179,7 +179,7 @@ impl SynthesizeArgs {
         Ok(columns)
     }
 
-    /// Saves the measurement, fits the model and writes each agency's rows.
+    /// Saves the measurement, fits a mixture model to its counts and writes each agency's rows.
     fn write(
         &self,
         measurement: &Measurement,

@@ -19,6 +19,7 @@ fn schema() -> Schema {
     let kinds = [
         ("ward", ColumnKind::Category { values: WARDS.map(str::to_owned).to_vec() }),
         ("age", number(0.0, 120.0)),
+        // Day 18,262 is 2020-01-01.
         ("seen", ColumnKind::Date { min: 18_262.0, max: 18_264.0 }),
         ("dose", number(0.5, 2.5)),
     ];
@@ -146,6 +147,7 @@ fn measured_rows_keep_relations_and_can_be_made_again_from_the_saved_counts() {
             ["2020-01-01", "2020-01-02"].contains(&&row[2]) && ["", "1.25"].contains(&&row[3]),
             "{row:?}"
         );
+        // In the measured rows, the age is 20 to 23 plus 30 times the ward's index.
         row[1].parse::<usize>().unwrap() / 30 == ward && row[3].is_empty() == (ward == 0)
     };
     let realistic_fraction =
@@ -198,6 +200,7 @@ fn row_count_and_seed_do_not_change_the_analysis() {
     assert!(
         args_with_columns(&["agee"]).compile(&schema()).unwrap_err().to_string().contains("agee")
     );
+    // One row is too few for two agencies.
     assert!(SynthesizeArgs { rows: Some(1), ..other }.compile(&schema()).is_err());
 }
 

@@ -53,7 +53,7 @@ pub enum CodeRefusal {
 pub enum CodeAnswer {
     /// No user has decided yet.
     Waiting,
-    /// This member has approved the request.
+    /// The user with this role and name, as in `researcher/ada`, has approved the request.
     Allowed(String),
     /// A user denied the request.
     Denied,

@@ -18,6 +18,7 @@ async fn sign_in(
     now: i64,
 ) -> Option<AccountStatus> {
     let groups: Vec<String> = roles.iter().map(|role| format!("fl-{role}")).collect();
+    // A new account gets the first of these names that is not in use.
     let names = ["ada-1", "ada-2", "ada-3", "ada-4"].map(str::to_owned);
     let claims = ProviderClaims {
         issuer: issuer_and_subject.0,
@@ -53,7 +54,7 @@ fn certificate(key: u8) -> NewCertificate {
 }
 
 /// Runs the device code flow until the enrolment token is issued. The secret, code and token hashes all consist of the
-/// byte `n`.
+/// byte `n`. The token expires at time 100, and its certificate at time 5000.
 async fn issue_code_token(store: &Store, n: u8) {
     let command = WaitingCommand { machine: "desk".into(), begun_at: 10 };
     assert!(store.put_code(&[n; 32], &[n; 32], &command, 600).await.unwrap());
@@ -142,6 +143,7 @@ async fn device_code_and_token_are_single_use_and_expire() {
     on_sqlite_and_postgres(async |store| {
         sign_in_ada(&store, &["researcher"], 5).await;
         let command = WaitingCommand { machine: "desk".into(), begun_at: 10 };
+        // The code expires at time 600, and the token at time 100.
         let (secret, code, token) = (&[1; 32], &[2; 32], &[3; 32]);
         assert!(store.put_code(secret, code, &command, 600).await.unwrap());
         assert!(!store.put_code(&[9; 32], code, &command, 600).await.unwrap(), "the code is taken");
@@ -211,6 +213,7 @@ async fn wrong_codes_count_against_a_person_in_all_roles() {
 async fn sessions_expire_and_are_limited_per_member() {
     on_sqlite_and_postgres(async |store| {
         store.put_session(&[200; 32], &session("auditor/joe", 0)).await.unwrap();
+        // Ada opens one session more than the limit, which ends her oldest session.
         for n in 0..=u8::try_from(MAX_SESSIONS).unwrap() {
             store.put_session(&[n; 32], &session(ADA, n.into())).await.unwrap();
         }

@@ -57,6 +57,7 @@ fn certificate(member: &str, key: u8, renewed_from: Option<u8>) -> NewCertificat
 
 #[allow(clippy::unwrap_used)]
 async fn tokens_enrol_once(store: &Store) {
+    // Both tokens expire after Unix time 100.
     store.put_token(&[1; 32], "nih", 100).await.unwrap();
     store.put_token(&[2; 32], "nasa", 100).await.unwrap();
     let enrol = async |token: u8, key: u8, certificate: &NewCertificate, now: i64| {
@@ -67,6 +68,7 @@ async fn tokens_enrol_once(store: &Store) {
     assert_eq!(enrol(1, 7, &nih, 101).await, Err(TokenRefusal::Expired));
     assert_eq!(enrol(1, 7, &nih, 100).await.unwrap(), "nih");
     assert_eq!(enrol(1, 7, &nih, 50).await, Err(TokenRefusal::Used));
+    // `nasa` may reuse neither the signing key (7) nor the certificate key (0x11) of `nih`.
     assert_eq!(enrol(2, 7, &nasa, 50).await, Err(TokenRefusal::KeyTaken));
     assert_eq!(enrol(2, 8, &certificate("nasa", 0x11, None), 50).await, Err(TokenRefusal::KeyUsed));
     assert_eq!(enrol(2, 8, &nasa, 50).await.unwrap(), "nasa");
@@ -116,7 +118,8 @@ async fn revoking_a_certificate_revokes_its_renewals(store: &Store) {
     assert_eq!(renew("nasa", 0x25, 0x24).await, Err(CertificateRefusal::Revoked));
     // Another member's certificate with the same serial number is not an ancestor.
     assert_eq!(renew("nih", 0x26, 0x22).await, Ok(()));
-    // A member may have 16 valid certificates. Two are still valid (21 and 23), so 14 more reach the limit.
+    // A member may have 16 valid certificates. Two of those of `nasa` are still valid (21 and 23), so 14 more reach the
+    // limit.
     for key in 0x40..0x40 + 13 {
         assert_eq!(renew("nasa", key, 0x23).await, Ok(()));
     }
@@ -299,6 +302,7 @@ async fn audit_log_appends_in_sequence(store: &Store) {
 #[allow(clippy::unwrap_used)]
 async fn the_last_manifest_version_of_an_agency_is_kept(store: &Store) {
     assert!(store.manifest_versions().await.unwrap().is_empty());
+    // Nothing is stored for an agency that is not enrolled.
     store.put_manifest_version("unknown", 12).await.unwrap();
     for version in [0, 12, u32::MAX] {
         store.put_manifest_version("nih", version).await.unwrap();
@@ -340,6 +344,7 @@ async fn catalogue_reflects_the_latest_offers(store: &Store) {
     assert!(store.put_card("nih", "flights", &[1; 32], &card("one")).await.unwrap());
     assert_eq!(card_text("flights").await.as_deref(), Some("one"));
     assert_eq!((card_text("toys").await, card_text("other").await), (None, None));
+    // The offered count of `u64::MAX` is capped at the database's largest integer.
     let max_records = i64::MAX as u64;
     let expected = [
         row("flights", "nasa", max_records, None),
@@ -389,7 +394,7 @@ async fn studies_keep_the_newest_answer_of_each_agency(store: &Store) {
     }
     assert_eq!(store.study_changes().await.unwrap(), (2, 1));
     assert_eq!(store.studies().await.unwrap()[1].ended_at, Some(5));
-    // An open study is not deleted.
+    // Neither an open study (2) nor the newest study (3) is deleted.
     assert!(store.put_study(&study(3)).await.unwrap());
     assert!(store.close_study(&[3; 32], 6).await.unwrap());
     let before = store.study_changes().await.unwrap();

@@ -36,6 +36,7 @@ pub(super) async fn reused_name_inherits_no_jobs_or_studies(store: &Store) {
         studies: vec![[0x61; 32]],
     };
     assert_eq!(orphaned, Some(expected));
+    // The first counter tracks new studies, and the second counts the studies that ended early.
     assert_eq!(store.study_changes().await.unwrap(), (changes_before.0, changes_before.1 + 1));
     let refused = store.submit("eve-4", "toy", "spec", "researcher/eve", 200, None).await;
     assert!(

@@ -17,7 +17,7 @@ use crate::schema::MIGRATIONS;
 use crate::sql::{ToValue, Transaction, Value, query, query_as, query_scalar};
 use crate::values::objects::object_name;
 
-/// Bytes of a hash that the index keeps.
+/// The length in bytes to which the index truncates its digests.
 const DIGEST_BYTES: usize = 12;
 
 /// SQL expressions, on a row of `job`, for the length of the job's log and its number of rounds.

@@ -14,7 +14,7 @@ impl Store {
     }
 
     /// Replaces a finished job's data by a summary and hides the job from lists, by setting `retired_at` in the table
-    /// `arrangement`. Its objects are deleted from the object store a day later.
+    /// `arrangement`. The job's objects are deleted from the object store a day later.
     ///
     /// Returns false and changes nothing if the job is unfinished, is archived already, has a successor, or its job log
     /// no longer has `log_length` lines.

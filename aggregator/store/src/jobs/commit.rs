@@ -110,7 +110,8 @@ impl Store {
     }
 }
 
-/// Updates the job's row, which stays locked until the transaction ends.
+/// Updates the job's row, which stays locked until the transaction ends. If `commit.term` (the writer's fencing token)
+/// is set, it must equal the job's current ownership term.
 async fn update_job(
     tx: &mut Transaction,
     job: &str,

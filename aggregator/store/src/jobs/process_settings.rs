@@ -16,6 +16,7 @@ impl Store {
 
     /// Returns the name and settings digests of every process with a valid lease.
     pub async fn process_settings(&self) -> Result<Vec<(String, String)>, StoreError> {
+        // A database with an older schema lacks this table.
         if !self.has_table("process_settings").await? {
             return Ok(Vec::new());
         }

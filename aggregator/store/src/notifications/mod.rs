@@ -204,6 +204,7 @@ mod tests {
             let answer = StoredAnswer { agency, answer, until: 0, at: 1, message };
             store.put_answer(&hash, &answer).await.unwrap();
             let events = store.unnotified_events().await.unwrap();
+            // Handle both events twice. The second pass must store no notification.
             for (at, event) in (0..).zip(events.iter().chain(&events)) {
                 let (id, member) = (format!("n{at}"), ADA.to_owned());
                 let notification =
@@ -230,6 +231,8 @@ mod tests {
                 !store.confirm_address(ADA, [1; 32], 0).await.unwrap(),
                 "the code was issued for another address"
             );
+            // `confirm_address` accepts only an address that was entered after the time in its last argument. This
+            // address was entered at time 101.
             store.put_address_code(ADA, "b@x.example", Some([2; 32])).await.unwrap();
             assert!(
                 !store.confirm_address(ADA, [2; 32], 500).await.unwrap(),

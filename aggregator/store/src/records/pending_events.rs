@@ -19,7 +19,7 @@ const MAX_BATCH_ROWS: u32 = 64;
 pub enum PendingEvent {
     /// This job has ended.
     JobEnd(String),
-    /// An agency has answered a study.
+    /// An agency has sent its decision on a study.
     Answer(UnloggedAnswer),
     /// This agency has withdrawn this dataset.
     Withdrawal(String, String),
@@ -160,7 +160,7 @@ mod tests {
     use crate::{Commit, StoredAnswer, StoredStudy, StoredWithdrawal};
 
     #[tokio::test]
-    async fn events_are_logged_exactly_once_and_cursors_persist() {
+    async fn events_are_logged_exactly_once_and_notification_cursors_persist() {
         on_sqlite_and_postgres(async |store: Store| {
             for job in ["over", "waits"] {
                 store.submit(job, "toy", "", "local", 1, None).await.unwrap();
@@ -217,7 +217,7 @@ mod tests {
                 assert_eq!(store.audit_log_length().await.unwrap(), number + 1);
                 assert_eq!(
                     store.active_conditions().await.unwrap().len(),
-                    usize::from(number == 3)
+                    usize::from(matches!(event, PendingEvent::ConditionStart(_)))
                 );
             }
             assert_eq!(store.audit_entries_from(2, 2).await.unwrap(), ["first"; 2]);

@@ -38,7 +38,7 @@ impl Store {
         migrated.map(|()| self)
     }
 
-    /// Checks the federation and the moved mark, without changing anything.
+    /// Checks that the database holds the expected federation's state and is not marked as moved. Changes nothing.
     pub(super) async fn check(&self, expected: ExpectedFederation<'_>) -> Result<(), StoreError> {
         self.check_federation(expected).await?;
         let Some((destination, moved_at)) = self.moved().await? else { return Ok(()) };
@@ -160,7 +160,8 @@ mod tests {
     use crate::jobs::owners::tests::{LONG_LEASE, process};
     use crate::testing::{KEY, database, on_sqlite_and_postgres};
 
-    /// Makes the database look like that of a version with one migration fewer.
+    /// Makes the database look like that of a version without migration 141, which creates the three tables that are
+    /// dropped here.
     async fn make_older(store: &Store) {
         for undo in [
             "DROP TABLE object",

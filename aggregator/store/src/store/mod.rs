@@ -98,7 +98,7 @@ impl Store {
     }
 
     /// Runs the checks of [`Store::check_server`] and [`Store::check_objects`]. Returns the object store's warning, if
-    /// any, and the result of [`Store::process_settings`].
+    /// any, and each live process's name and settings digests ([`Store::process_settings`]).
     ///
     /// # Errors
     /// Returns the error of either check.

@@ -81,6 +81,7 @@ async fn commit_ignores_other_jobs_locks_and_a_frozen_process_loses_its_locks() 
     );
     let shorten_timeout = "SET LOCAL idle_in_transaction_session_timeout = '300ms'";
     query(shorten_timeout).execute(&mut open_transaction).await.unwrap();
+    // These writes need locks that `open_transaction` holds. They proceed once the server has ended it for idling.
     other.put_token(&[1; 32], "nih", 5).await.unwrap();
     other.commit("a", &log_commit(0, "goes on, too")).await.unwrap();
     assert!(open_transaction.commit().await.unwrap_err().failure_cause().is_temporary());
@@ -206,6 +207,7 @@ async fn unconfirmed_commit_is_stored_exactly_once() {
     );
     store.commit("j", &step).await.unwrap();
     armed.store(true, Ordering::SeqCst);
+    // This call succeeds, and stores the entry once, although the response to its `COMMIT` is lost too.
     store.append_audit_entry(None, |_| Ok((0, "own".to_owned()))).await.unwrap();
     assert!(!armed.load(Ordering::SeqCst));
     assert_eq!(store.audit_log().await.unwrap(), ["own"]);

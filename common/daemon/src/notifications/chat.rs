@@ -26,8 +26,8 @@ impl BodyFormat {
         }
     }
 
-    /// Infers the format from the webhook's URL. The path is checked as well as the host, because government clouds and
-    /// gateways use other hosts.
+    /// Infers the format from the webhook's URL. Teams and Google Chat are recognised by the path on any host, because
+    /// government clouds and gateways use other hosts.
     pub(super) fn from_address(url: &Url) -> Self {
         let (host, path) = (url.host_str().unwrap_or_default(), url.path());
         if host == "chat.googleapis.com" || path.starts_with("/v1/spaces/") {

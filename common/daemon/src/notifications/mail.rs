@@ -136,21 +136,21 @@ impl Mail {
     ) -> Result<(), Failure> {
         let mut finished_recipients =
             self.finished_recipients.lock().unwrap_or_else(PoisonError::into_inner);
-        // Recipients get notifications in order, so those with the same first undelivered notification share a
+        // Recipients get notifications in order, so recipients with the same first undelivered notification share a
         // message.
         let mut groups: BTreeMap<usize, Vec<Address>> = BTreeMap::new();
         for Mailbox { email, .. } in &self.to {
-            let is_missing = |notice: &Notification| {
+            let is_undelivered = |notice: &Notification| {
                 !finished_recipients.get(&notice.id).is_some_and(|to| to.contains(email))
             };
-            if let Some(first) = notices.iter().position(is_missing) {
+            if let Some(first) = notices.iter().position(is_undelivered) {
                 groups.entry(first).or_default().push(email.clone());
             }
         }
         let mut failure = None;
         for (first, recipients) in groups {
-            let missing = notices.get(first..).unwrap_or_default();
-            let outcomes = match self.transmit(missing, &recipients, sender) {
+            let undelivered = notices.get(first..).unwrap_or_default();
+            let outcomes = match self.transmit(undelivered, &recipients, sender) {
                 Ok(outcomes) => outcomes,
                 Err(Failure { kind, problem }) => {
                     failure.get_or_insert(Failure {
@@ -164,7 +164,7 @@ impl Mail {
                 match outcome {
                     RecipientOutcome::Delivered => {}
                     RecipientOutcome::Refused(reply) => report.refuse(
-                        missing.len() as u64,
+                        undelivered.len() as u64,
                         format!(
                             "{} refuses {recipient}; check the `to` setting: {reply}",
                             self.server
@@ -176,7 +176,7 @@ impl Mail {
                         continue;
                     }
                 }
-                for notice in missing {
+                for notice in undelivered {
                     finished_recipients
                         .entry(notice.id.clone())
                         .or_default()

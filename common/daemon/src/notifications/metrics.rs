@@ -40,6 +40,7 @@ impl FollowMetrics {
 
     pub(super) fn for_target(&self, target: &str) -> TargetMetrics {
         let metrics = TargetMetrics(self.clone(), vec![("target", target.to_owned())]);
+        // Create the target's series with the value 0, so that they are exported before the first delivery.
         metrics.set_pending(0);
         metrics.record_call(true);
         metrics.count_dropped(0);

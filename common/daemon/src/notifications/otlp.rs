@@ -50,7 +50,8 @@ pub(super) fn can_share_request(first: &Notification, second: &Notification) -> 
     first.at.get(hour) == second.at.get(hour)
 }
 
-/// Reports the `partialSuccess` of an `ExportLogsServiceResponse`. OTLP forbids sending the rejected records again.
+/// Adds the rejections or the warning in the `partialSuccess` field of an `ExportLogsServiceResponse` to `report`. OTLP
+/// forbids sending the rejected records again.
 pub(super) fn read_response(body: &str, notices: &[Notification], report: &mut Report) {
     // Protobuf's JSON allows a field's name in camel case or snake case, and a 64-bit number as a string.
     fn field<'a>(object: &'a Value, names: [&str; 2]) -> &'a Value {

@@ -84,8 +84,9 @@ pub(super) fn send(
     match connection.message(message) {
         Ok(_) => Ok(outcomes),
         Err(error) if is_permanent(&error) => {
-            // A refusal for anything but size is ambiguous: it may not concern this message, because some servers,
-            // such as Exchange Online, refuse the sender only after receiving the message.
+            // A refusal for size (`RefusedTogether`) causes the batch of notifications to be split and retried. Any
+            // other refusal is ambiguous: it may not concern this message, because some servers, such as Exchange
+            // Online, refuse the sender only after receiving the message.
             let kind = if is_too_large(&error) {
                 FailureKind::RefusedTogether
             } else {

@@ -43,8 +43,8 @@ pub fn check(
     Ok(claims)
 }
 
-/// Returns the claims of a UserInfo response, which is JSON or a signed JWT. Its subject must match that of the ID
-/// token.
+/// Returns the claims of a UserInfo response, which is JSON or a signed JWT. The response's subject must match that of
+/// the ID token.
 pub fn check_user_info(
     body: &[u8],
     keys: &[Value],

@@ -48,7 +48,8 @@ impl Showcase {
              in one user at a time:\n  use a private window for a second user.\n\n  Ctrl-C stops the federation and \
              removes its files."
         );
-        // If no browser opens, the user can still use the printed links.
+        // Open the portal in a browser as the researcher `ada`. If no browser opens, the user can still use the printed
+        // links.
         self.ada.call(&["portal"])?;
         loop {
             self.federation.expect_running()?;

@@ -58,6 +58,7 @@ impl Showcase {
     /// If a process cannot be started. The error includes the end of its log.
     pub fn launch(programs: &Path, data: &Path, root: &Path) -> Result<Self> {
         let root = recreate_dir(root)?;
+        // Insert a `[portal]` section before the `[capacity]` section of the aggregator's configuration.
         let portal_settings = format!("[portal]\nlisten = \"{}\"\n\n[capacity]", free_address()?);
         let (logs, changes) = (root.join("logs"), [("[capacity]", portal_settings.as_str())]);
         let mut federation = Federation::launch(programs, &root, &logs, "reference", &changes)?;

@@ -3,7 +3,7 @@
 use super::text::{Reader, normalize};
 use super::{CivilDate, Moment};
 
-/// The pattern fields, longest first.
+/// The pattern fields, longest first, so that `YYYY` is not read as `YY` twice.
 const FIELDS: [&str; 8] = ["YYYY", "MON", "YY", "MM", "DD", "hh", "mm", "ss"];
 
 /// Maximum length of a pattern, in bytes.
@@ -110,6 +110,7 @@ impl<'a> Pattern<'a> {
 mod tests {
     use super::*;
 
+    /// Returns the parsed date or time, followed by the UTC offset in seconds if there is one.
     fn parse_with_pattern(pattern: &str, first_year: Option<u16>, text: &str) -> Option<String> {
         let (moment, offset) = Pattern::new(pattern, first_year).unwrap().read(text)?;
         let offset = offset.map(|seconds| format!(" {seconds}")).unwrap_or_default();

@@ -30,6 +30,7 @@ const ROUNDING_MARGIN: f64 = 1e-7;
 /// Returns the epsilon of a composition for one direction of adjacency: adding or removing a privacy unit.
 pub(super) fn epsilon(uses: &Uses, direction: Direction, delta: f64) -> Result<f64, DpError> {
     let total_releases: f64 = uses.iter().map(|(_, count)| f64::from(*count)).sum();
+    // This is the probability mass that may be truncated from the tails of each release's loss distribution.
     let tail = delta * TRUNCATION_DELTA_SHARE / total_releases;
     let max_loss_range = uses
         .iter()
@@ -107,8 +108,8 @@ impl Composition {
     /// The smallest epsilon in the window whose delta is at most `delta`; `None` if the window is too narrow to tell.
     fn epsilon_in(&self, window: &Window, theta: f64, step: f64, delta: f64) -> Option<f64> {
         let upper_tail_mass = self.mass_above(window.high, theta);
-        let infinity: f64 = self.0.iter().map(|(grid, count)| count * grid.infinity).sum();
-        let mut previous_delta = upper_tail_mass + infinity;
+        let infinite_loss_mass: f64 = self.0.iter().map(|(grid, count)| count * grid.infinity).sum();
+        let mut previous_delta = upper_tail_mass + infinite_loss_mass;
         if upper_tail_mass > delta * 1e-4 || previous_delta >= delta {
             return None;
         }
@@ -126,6 +127,7 @@ impl Composition {
             let slot = usize::try_from((index + 1).rem_euclid(size as i64)).ok()?;
             // The slot above the window wraps around to the window's lowest point, so its mass is ignored.
             let mass = if index + 1 == first + size as i64 { 0.0 } else { sum[slot].max(0.0) };
+            // Undo the tilt.
             let mass = mass * (k - theta * next_loss).exp();
             let current_delta = previous_delta + gain * (mass + discounted);
             discounted = (-step).exp() * (mass + discounted);

@@ -51,6 +51,7 @@ pub(super) fn discretise(
             grid.add(1.0 / scale, 0.5);
             grid.add(-1.0 / scale, 0.5 * (-1.0 / scale).exp());
             let density = |x: f64| 0.5 / scale * ((x - 1.0) / scale).exp();
+            // The quadrature uses at least 16 intervals per `scale` of the output.
             let pieces = piece_count(2.0 / scale, step).max((16.0 / scale).ceil());
             integrate(&mut grid, (0.0, 1.0), pieces, density, |x| (2.0 * x - 1.0) / scale);
         }
@@ -79,6 +80,7 @@ pub(super) fn discretise(
             let support = mixture.support(tail);
             let z = mixture.sigma;
             let spread = (support.1 - support.0) * f64::from(mixture.group) / (z * z);
+            // The quadrature uses at least 32 intervals per standard deviation of the noise.
             let pieces = piece_count(spread, step).max((support.1 - support.0) / z * 32.0);
             integrate(&mut grid, support, pieces, |x| mixture.density(x), |x| mixture.loss(x));
             grid.add(low, tail);

@@ -29,7 +29,7 @@ use super::release::{MIN_SIGMA_LOCAL, Release, SLACK, kappa};
 use super::tau::discrete_sum_tau;
 use crate::error::DpError;
 
-/// Maximum number of steps between 0 and 1 in a private release. At this number, one step is far smaller than the
+/// Maximum number of steps between 0 and 1 in a private release. At this number, 2^20, one step is far smaller than the
 /// noise.
 const MAX_PRIVATE_STEPS: f64 = 1_048_576.0;
 
@@ -125,7 +125,9 @@ pub(super) fn check(p: &ReleaseParameters) -> Result<(), DpError> {
 pub(super) fn derive(p: &ReleaseParameters) -> Result<Release, DpError> {
     let honest_survivors = p.honest_survivors()?;
     let (n, rows) = (f64::from(p.cohort), p.max_units_per_node as f64);
-    // Returns the sensitivity, one node's noise sigma, and the bound on the summed noise.
+    // Returns the sensitivity, one node's noise sigma, and the bound on the summed noise. `SLACK` allows for
+    // floating-point rounding, and `kappa` is the number of standard deviations that the noise in any coordinate
+    // exceeds with probability at most 1e-6.
     let noise = |steps: f64| {
         let sensitivity = steps * p.clip_norm * (1.0 + SLACK);
         let share = p.noise_multiplier * sensitivity / f64::from(honest_survivors).sqrt();

@@ -45,6 +45,7 @@ fn exact_sensitivity_has_no_rounding_term() {
     // The design target: a count released together with a mean is accurate to plus or minus 72, with 95 % confidence.
     let sum_noise_sigma = release.sigma_local * 10.0_f64.sqrt() / release.scale;
     assert!((1.96 * sum_noise_sigma - 71.6).abs() < 0.2, "{sum_noise_sigma}");
+    // The minimum of 8 survivors, less 2 colluders, leaves 6 honest noise shares.
     let z = release.noise_multiplier_with(6).unwrap();
     assert!((20.0..20.0 + 1e-9).contains(&(z + 1e-10)));
     assert_eq!((release.lane_bits, release.rounding_failure()), (32, 0.0));
@@ -106,7 +107,7 @@ fn exact_flag_is_serialised_only_when_set() {
 }
 
 #[test]
-fn sums_keep_their_value_under_the_noise() {
+fn noisy_sums_are_unbiased_and_have_the_planned_deviation() {
     let release = derive_with(|p| p.dimension = 4000).unwrap();
     let (grid, count) = (release.grid().unwrap(), 1234);
     let mut rng = SecretRng::danger_deterministic([5; 32]);
@@ -138,6 +139,8 @@ fn rounding_is_unbiased_and_preserves_grid_points() {
     for value in [0.03, -0.4, 0.99, -0.999] {
         let rounded: Vec<i64> = (0..40_000).map(|_| grid.round(value, &mut rng)).collect();
         let mean = rounded.iter().sum::<i64>() as f64 / 40_000.0 / 8.0;
+        // The tolerance is five standard errors: one rounding has a standard deviation of at most 0.5 / 8, and
+        // `sqrt(40,000)` is 200.
         assert!((mean - value).abs() < 5.0 * 0.5 / 8.0 / 200.0, "{value}: {mean}");
         assert!(rounded.iter().all(|k| (*k as f64 - value * 8.0).abs() < 1.0));
     }

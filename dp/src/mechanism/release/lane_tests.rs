@@ -1,5 +1,5 @@
 //! Tests of a private release's clamp (the bound on a node's coordinate) and lane width (the bits per coordinate of the
-//! secure sum): the sum fits with no spare bit, and privacy depends on neither.
+//! secure sum): the sum fits with no spare bit, and privacy depends on neither the clamp nor the lane width.
 
 use proptest::prelude::*;
 
@@ -13,8 +13,8 @@ fn fewer_units_per_node_give_narrower_lanes() {
         let p = ReleaseParameters { max_units_per_node, ..parameters() };
         Release::derive(&p).unwrap().lane_bits
     };
-    // Scale times clip norm is 10^4. With one unit at each of 20 nodes, a signed lane must span 2 * (largest sum +
-    // noise bound) = 2 * (2e5 + 1.9e5) < 2^20. A large `max_units_per_node` needs 32 bits.
+    // Scale times clip norm is 10^4. With one privacy unit at each of 20 nodes, a signed lane must span 2 * (largest
+    // sum + noise bound) = 2 * (2e5 + 1.9e5) < 2^20. A large `max_units_per_node` needs 32 bits.
     assert_eq!([1, 100, 1000, 1 << 20].map(bits), [20, 26, 29, 32]);
     // A minimal release needs only two bytes per lane.
     let p = ReleaseParameters {
@@ -101,9 +101,9 @@ fn values_within_the_requested_room_are_not_clamped() {
             );
             let contributors = if apart { 1.0 } else { f64::from(cohort) };
             assert!(contributors * derived.clamp as f64 + derived.noise_tail < 2_147_483_648.0);
-            let (before, now) = (default_release.rdp().unwrap(), derived.rdp().unwrap());
-            let mut costs = now.values().iter().zip(before.values());
-            assert!(costs.all(|(now, before)| *now <= before * (1.0 + 1e-9)), "{cohort} {room}");
+            let (default_rdp, derived_rdp) = (default_release.rdp().unwrap(), derived.rdp().unwrap());
+            let mut costs = derived_rdp.values().iter().zip(default_rdp.values());
+            assert!(costs.all(|(derived_rdp, default_rdp)| *derived_rdp <= default_rdp * (1.0 + 1e-9)), "{cohort} {room}");
         }
     }
     let derive_with_room =
@@ -117,6 +117,7 @@ fn modular_wraparound_only_harms_utility() {
     let p = ReleaseParameters { dimension: 1, max_units_per_node: 1, ..parameters() };
     let release = Release::derive(&p).unwrap();
     let (bits, range) = (release.lane_bits, 1_i64 << release.lane_bits);
+    // The largest sum of the cohort's 20 nodes, plus the noise bound.
     let edge = 20 * release.clamp + release.noise_tail as i64;
     let sums = [0, edge, -edge, range / 2 - 1, -range / 2];
     assert_eq!(from_lanes(&to_lanes(&sums), bits), sums);

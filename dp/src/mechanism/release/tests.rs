@@ -33,6 +33,7 @@ pub(crate) fn parameters() -> ReleaseParameters {
 #[test]
 fn documented_formulas() {
     let release = Release::derive(&parameters()).unwrap();
+    // The scale is `100 sqrt(dimension) / clip_norm`.
     assert_eq!(release.scale, 20_000.0);
     assert_eq!(release.honest_survivors, 15);
     // The sensitivity is 1.01 times scale times clip norm, up to floating-point error.
@@ -42,6 +43,7 @@ fn documented_formulas() {
     assert!(release.sigma_local >= sigma && release.sigma_local < sigma * (1.0 + 1e-12));
     assert!(release.tau < 1e-300);
     assert!(release.noise_multiplier_with(15).unwrap() >= 2.0 * (1.0 - 1e-12));
+    // With probability 1 - 1e-6, the noise in all 10,000 coordinates is within `kappa` standard deviations.
     let kappa = (2.0 * (2.0e4_f64 / 1e-6).ln()).sqrt();
     let tail = kappa * sigma * 20.0_f64.sqrt();
     assert!(release.noise_tail >= tail && release.noise_tail < 1.05 * tail);
@@ -58,6 +60,7 @@ fn equivalent_continuous_noise_multiplier_is_slightly_below_the_discrete_one() {
     let release = Release::derive(&short).unwrap();
     let discrete = release.noise_multiplier_with(release.honest_survivors).unwrap();
     let share = release.continuous().unwrap().noise_multiplier / discrete;
+    // `DISCRETISATION_VARIANCE` is 4, and each of the 15 honest noise shares has a variance of 9.
     let exact = (1.0 - 4.0 / (9.0 * 15.0_f64)).sqrt();
     assert!((share / exact - 1.0).abs() < 1e-12, "{share}");
 }
@@ -70,8 +73,8 @@ fn clamp_is_limited_by_batch_size_or_lane_capacity() {
     assert!((100.0..100.1).contains(&units), "{units}");
     let large = ReleaseParameters { max_units_per_node: 1 << 26, ..parameters() };
     let release = Release::derive(&large).unwrap();
-    let beyond = 20.0 * (release.clamp + 1) as f64 + release.noise_tail;
-    assert!(beyond > 2_147_483_647.0, "the clamp could be larger");
+    let sum_with_larger_clamp = 20.0 * (release.clamp + 1) as f64 + release.noise_tail;
+    assert!(sum_with_larger_clamp > 2_147_483_647.0, "the clamp could be larger");
 }
 
 #[test]
@@ -264,8 +267,8 @@ fn compact_encoding_trades_bytes_for_noise() {
             sensitivity_ratio(&r)
         );
         assert_eq!(r.rounding_failure(), 1e-15);
-        let (d, before) = (1e6_f64, r.scale * 0.5 * 1.000_251);
-        let m = before + d.sqrt() / 65_536.0;
+        let (d, unrounded_sensitivity) = (1e6_f64, r.scale * 0.5 * 1.000_251);
+        let m = unrounded_sensitivity + d.sqrt() / 65_536.0;
         let bound = (m * m + d / 4.0 + (30.0 * 10.0_f64.ln()).sqrt() * (m + d.sqrt() / 2.0)).sqrt();
         assert!(r.sensitivity >= bound * (1.0 - 1e-6) && r.sensitivity < bound * (1.0 + 1e-4));
         let text = serde_json::to_string(&r).unwrap();
@@ -296,10 +299,10 @@ fn compact_encoding_does_not_benefit_large_tables() {
         Release::derive(&p).unwrap()
     };
     let noise = |r: &Release| r.sensitivity / r.scale;
-    let (plain, large) =
+    let (noise_at_one_million, large) =
         (noise(&derive(1 << 20)), [10, 20, 50].map(|millions| derive(millions * 1_000_000)));
     assert_eq!(large.each_ref().map(|r| r.lane_bits), [29, 30, 32]);
-    let [ten, twenty, fifty] = large.each_ref().map(|r| (100.0 * (noise(r) / plain - 1.0)).round());
+    let [ten, twenty, fifty] = large.each_ref().map(|r| (100.0 * (noise(r) / noise_at_one_million - 1.0)).round());
     let sentence = format!(
         "{ten} % more noise at 10 million, {twenty} % at 20 million and {fifty} % at 50 million"
     );
@@ -328,8 +331,8 @@ fn realised_sensitivity_of_compact_encoding() {
         if trial % 2 == 0 {
             neighbour[usize::from(trial)] += p.clip_norm;
         } else {
-            let each = p.clip_norm / 3000.0_f64.sqrt();
-            neighbour.iter_mut().for_each(|v| *v -= each);
+            let shift_per_coordinate = p.clip_norm / 3000.0_f64.sqrt();
+            neighbour.iter_mut().for_each(|v| *v -= shift_per_coordinate);
         }
         let rotation = Rotation::new(3000, [rng.next_u64() as u8; 32]);
         let rounded = |v: &[f64]| {

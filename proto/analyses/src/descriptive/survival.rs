@@ -14,7 +14,8 @@ pub const MAX_NOISY_INTERVALS: usize = 200;
 pub const MAX_EXACT_INTERVALS: usize = 40_000;
 
 /// An interval has three cells. An event adds 1 to the first. A record that is censored after the fraction `f` of the
-/// interval adds `f` to the second and `1 - f` to the third, so that it is at risk only for as long as it was observed.
+/// interval adds `f` to the second and `1 - f` to the third, so that the record counts as at risk only for as long as
+/// it was observed.
 pub const CELLS_PER_INTERVAL: usize = 3;
 
 /// Relative tolerance within which a time counts as equal to an interval's end, since 3 * 0.1 is not 0.3 in floating
@@ -107,6 +108,7 @@ impl Survival {
             ends: self.interval_ends(context)?,
         };
         let block_length = cells.groups.count * cells.ends.len() * CELLS_PER_INTERVAL;
+        // The amounts that one record adds have a squared norm of at most 1.
         Ok((cells, Encoding::new(block_length, 1.0, self.weight.as_deref(), context)?))
     }
 }

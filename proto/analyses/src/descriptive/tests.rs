@@ -55,7 +55,7 @@ fn survival_counts_events_and_splits_censored_records() {
         &[12.5, 0.0, 0.0, 1.0],
         // An event after the last interval is censored at the end of that interval.
         &[21.0, 1.0, 1.0, 1.0],
-        // A person with two usable records and one without a time.
+        // A person with two usable records, which get a weight of 0.5 each, and one record without a time.
         &[0.0, 1.0, 1.0, 1.0, 20.0, 1.0, 1.0, 1.0, NAN, 1.0, 1.0, 1.0],
         // Three unusable records: a missing event indicator, an unlisted arm and a negative time.
         &[5.0, NAN, 0.0, 1.0],
@@ -63,13 +63,14 @@ fn survival_counts_events_and_splits_censored_records() {
         &[-1.0, 1.0, 0.0, 1.0],
     ];
     // Two arms with two intervals of three cells each (see `CELLS_PER_INTERVAL`), followed by the number of unusable
-    // units.
+    // units. An event adds 1 to an interval's first cell; a record censored after the fraction `f` of the interval adds
+    // `f` to the second and `1 - f` to the third.
     let expected = [1.0, 0.0, 0.0, 0.0, 0.25, 0.75, 0.5, 0.0, 0.0, 0.5, 1.0, 0.0, 3.0];
     assert_eq!(sum(&survival(), &units), expected);
 }
 
 #[test]
-fn no_unit_needs_clipping_and_the_worst_has_norm_one() {
+fn no_unit_needs_clipping_and_the_largest_norm_is_one() {
     let weight = Some("weight".to_owned());
     let weighted =
         (Survival { weight: weight.clone(), ..survival() }, Summary { weight, ..summary() });

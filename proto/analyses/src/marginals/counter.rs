@@ -14,7 +14,8 @@ const MAX_AXES: usize = 2 * MAX_COLUMNS + 1;
 /// their noise adds up over more cells.
 const WEIGHT_EXPONENT: f64 = 0.2;
 
-/// Published numbers are clamped to this magnitude, so that no dishonest sum makes later arithmetic overflow.
+/// The values of a published sum are clamped to this magnitude, so that a malicious party cannot make later arithmetic
+/// overflow.
 const MAX_MAGNITUDE: f64 = 1e15;
 
 /// Lower bound on the assumed standard deviation of a count, even without noise. At this value, a difference of one row
@@ -146,7 +147,7 @@ pub(super) fn rows_per_unit(context: &Context) -> f64 {
     context.records_per_person.map_or(1.0, f64::from)
 }
 
-/// Replaces a published number by a finite one of moderate size.
+/// Clamps a value of a published sum to a magnitude of at most `MAX_MAGNITUDE`, and replaces NaN with 0.
 pub(super) fn bounded(value: f64) -> f64 {
     if value.is_nan() { 0.0 } else { value.clamp(-MAX_MAGNITUDE, MAX_MAGNITUDE) }
 }

@@ -29,7 +29,7 @@ pub struct BinnedColumn {
     pub bins: Vec<Vec<WeightedCell>>,
 }
 
-/// One grid cell of a bin.
+/// One grid cell of a bin. A column's grid divides its values into cells, and each bin combines one or more cells.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WeightedCell {

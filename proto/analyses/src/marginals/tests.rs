@@ -137,6 +137,7 @@ fn exact_sums_decode_to_the_true_counts() {
     let values: Vec<CellValue> =
         counts.columns[1].bins.iter().map(|cells| cells[0].value).collect();
     assert_eq!(values, [CellValue::Category(0), CellValue::Category(1), CellValue::Missing]);
+    // Table 2 counts the pair of columns, in row-major order. The out-of-range category 2 counts as missing.
     assert_eq!(counts.tables[2].counts, [3.0, 1.0, 0.0, 0.0, 0.0, 2.0]);
 }
 
@@ -171,6 +172,7 @@ fn wide_bounds_create_no_outliers_and_decimal_places_are_detected() {
     let [cost, temperature, code, _] = &counts.columns[..] else { panic!() };
     let below =
         |limit: f64| move |value| matches!(value, CellValue::Range(_, high) if high < limit);
+    // Half of the costs are 0, and the others have the median e^5, which is about 150.
     assert!((share(cost, below(0.5)) - 0.5).abs() < 0.03);
     assert!((share(cost, below(150.0)) - 0.75).abs() < 0.03);
     assert_eq!(share(cost, below(10_000.0)), 1.0);

@@ -27,19 +27,19 @@ pub(super) fn choose(
     noise: f64,
     max_cells: usize,
 ) -> Vec<Vec<usize>> {
-    let width = bins.len();
-    let mut strengths = vec![0.0; width * width];
+    let column_count = bins.len();
+    let mut strengths = vec![0.0; column_count * column_count];
     for pair in pairs {
         if let [a, b] = pair.columns[..] {
-            strengths[a * width + b] = dependence(pair, bins[b]);
+            strengths[a * column_count + b] = dependence(pair, bins[b]);
         }
     }
-    let pairs_of = |[a, b, c]: [usize; 3]| [a * width + b, a * width + c, b * width + c];
+    let pairs_of = |[a, b, c]: [usize; 3]| [a * column_count + b, a * column_count + c, b * column_count + c];
     let cells_of =
         |triple: [usize; 3]| triple.iter().map(|&column| bins[column]).product::<usize>();
-    let mut candidates = all_triples(width);
+    let mut candidates = all_triples(column_count);
     let (mut chosen, mut free_cells) = (Vec::new(), max_cells);
-    while chosen.len() < TRIPLES_PER_COLUMN * width {
+    while chosen.len() < TRIPLES_PER_COLUMN * column_count {
         candidates.retain(|&triple| cells_of(triple) <= free_cells.min(MAX_TRIPLE_CELLS));
         let score = |triple: [usize; 3]| {
             let gain: f64 = pairs_of(triple).iter().map(|&pair| strengths[pair]).sum();
@@ -61,10 +61,10 @@ pub(super) fn choose(
     chosen
 }
 
-/// Lists all ascending triples of indices below `width`.
-pub(super) fn all_triples(width: usize) -> Vec<[usize; 3]> {
-    (0..width)
-        .flat_map(|a| (a + 1..width).flat_map(move |b| (b + 1..width).map(move |c| [a, b, c])))
+/// Lists all ascending triples of indices below `column_count`.
+pub(super) fn all_triples(column_count: usize) -> Vec<[usize; 3]> {
+    (0..column_count)
+        .flat_map(|a| (a + 1..column_count).flat_map(move |b| (b + 1..column_count).map(move |c| [a, b, c])))
         .collect()
 }
 

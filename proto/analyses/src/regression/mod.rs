@@ -97,6 +97,7 @@ impl Regression {
     pub fn check_terms(&self, context: &Context, table: &Table) -> Result<(), AnalysisError> {
         let design = Design::new(self, context)?;
         let count = design.terms.len();
+        // A model with an intercept or a baseline hazard (`has_baseline`) gets an extra column of ones.
         let size = count + usize::from(design.has_baseline);
         let identity = Standardisation { centres: vec![0.0; count], factors: vec![1.0; count] };
         let (mut inputs, mut rows) = (vec![0.0; design.inputs.len()], Vec::new());
@@ -118,6 +119,7 @@ impl Regression {
         let mut products = vec![0.0; triangle::length(size)];
         for mut row in rows {
             if design.has_baseline {
+                // Subtracting the first row reduces rounding error. The column of ones keeps the rank unchanged.
                 crate::linear_algebra::add_scaled(&mut row[..count], -1.0, &first);
             }
             triangle::add_outer(&mut products, 1.0, &row);

@@ -106,7 +106,8 @@ impl Reader {
         }
     }
 
-    /// Returns the number, or the index of the level; `None` if the cell is missing, unlisted or has no finite result.
+    /// Returns the value of a numeric input, or the level index of a categorical input; `None` if the cell is missing,
+    /// unlisted or has no finite result.
     #[inline]
     pub fn read(&self, row: &[f64], agency: usize) -> Option<f64> {
         let mut value = match self.cell {
@@ -158,7 +159,7 @@ fn apply(operation: &Transformation, value: f64) -> f64 {
 }
 
 /// Returns the image of a range under an operation. Every operation is a comparison or is monotonic on each side of 0,
-/// so its extremes are at the ends, at 0 or at its constant.
+/// so its extremes are at the ends of the range, at or near 0, or at the constant of an equality test.
 fn map_range(operation: &Transformation, (low, high): (f64, f64)) -> (f64, f64) {
     let near_zero = (high - low) * POLE_DISTANCE;
     let constant = match *operation {

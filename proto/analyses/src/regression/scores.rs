@@ -142,12 +142,12 @@ impl Scorer {
         let (inputs, scratch) = scratch.split_at_mut(self.design.inputs.len());
         let (terms, scratch) = scratch.split_at_mut(self.size());
         let (whitened, scratch) = scratch.split_at_mut(self.size());
-        let count = self.design.terms.len();
+        let term_count = self.design.terms.len();
         let mut totals = Totals::default();
         for row in unit.rows() {
             let Some(observation) = self.design.read(row, unit.agency, inputs) else { continue };
             self.design.encode(inputs, &self.point.standardisation, terms);
-            if let Some(intercept) = terms.get_mut(count) {
+            if let Some(intercept) = terms.get_mut(term_count) {
                 *intercept = f64::from(self.baseline.is_none());
             }
             let predictor = dot(terms, &self.point.parameters) + self.point.offset;
@@ -162,28 +162,29 @@ impl Scorer {
                 let expected = |k: usize| {
                     self.hazards[k] * if k == last { last_exposure } else { baseline.widths[k] }
                 };
-                let hazard = (0..=last).map(expected).sum::<f64>().max(f64::MIN_POSITIVE);
+                let cumulative_hazard = (0..=last).map(expected).sum::<f64>().max(f64::MIN_POSITIVE);
                 let risk = weight * libm::exp(predictor.min(30.0));
-                let mean = &mut terms[count..];
+                let mean = &mut terms[term_count..];
                 (0..=last).for_each(|k| {
-                    add_scaled(mean, expected(k) / hazard, self.whitened_intervals.row(k))
+                    add_scaled(mean, expected(k) / cumulative_hazard, self.whitened_intervals.row(k))
                 });
-                add_scaled(&mut whitened[count..], 1.0, mean);
+                add_scaled(&mut whitened[term_count..], 1.0, mean);
                 // The baseline's block of the information matrix is the end of the packed triangle.
-                let corner = information.len().saturating_sub(triangle::length(mean.len()));
+                let baseline_block_start = information.len().saturating_sub(triangle::length(mean.len()));
                 for k in 0..=last {
                     scratch.copy_from_slice(self.whitened_intervals.row(k));
                     add_scaled(scratch, -1.0, mean);
                     totals.trace += risk * expected(k) * dot(scratch, scratch);
                     triangle::add_outer(
-                        &mut information[corner..],
+                        &mut information[baseline_block_start..],
                         factor * risk * expected(k),
                         scratch,
                     );
                 }
-                add_scaled(&mut score[count..], weight * observation.outcome, scratch);
+                // After the loop, `scratch` holds `z_k - m` for the record's last interval.
+                add_scaled(&mut score[term_count..], weight * observation.outcome, scratch);
                 mean.fill(0.0);
-                (weight * observation.outcome - risk * hazard, risk * hazard)
+                (weight * observation.outcome - risk * cumulative_hazard, risk * cumulative_hazard)
             } else {
                 let (mean, variance) =
                     mean_and_variance(self.design.family, predictor, observation);
@@ -213,9 +214,9 @@ fn mean_and_variance(family: Family, predictor: f64, observation: Observation) -
     match family {
         Family::Linear => (predictor, 1.0),
         Family::Logistic => {
-            let odds = libm::exp(-predictor.abs());
-            let likelier = 1.0 / (1.0 + odds);
-            (if predictor > 0.0 { likelier } else { odds * likelier }, odds * likelier * likelier)
+            let smaller_odds = libm::exp(-predictor.abs());
+            let larger_probability = 1.0 / (1.0 + smaller_odds);
+            (if predictor > 0.0 { larger_probability } else { smaller_odds * larger_probability }, smaller_odds * larger_probability * larger_probability)
         }
         Family::Poisson | Family::Cox => {
             let mean = observation.duration * libm::exp(predictor.min(200.0));
@@ -285,6 +286,7 @@ impl RoundProgram for ScoreRound {
 /// The round that measures a histogram of the units' score norms.
 pub(super) struct NormRound {
     scorer: Scorer,
+    /// The upper ends of all bins except the last, which is unbounded.
     ends: Vec<f64>,
 }
 

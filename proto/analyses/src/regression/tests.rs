@@ -107,19 +107,19 @@ fn fit_exactly(model: &Regression, rows: &[Row], rows_per_unit: u32) -> Result<F
 /// Draws rows in which `x` has the coefficient 0.5 (0.05 in the linear model), and `z` has no effect.
 fn draw_rows(family: Family, count: usize, random: &mut Random) -> Vec<Row> {
     let row = |_| {
-        let (x, z, chance) = (random.normal(), 1e6 + 1e-3 * random.normal(), random.uniform());
+        let (x, z, uniform_draw) = (random.normal(), 1e6 + 1e-3 * random.normal(), random.uniform());
         match family {
-            Family::Linear => [0.4 + 0.05 * x + 0.2 * chance, x, z, 1.0],
+            Family::Linear => [0.4 + 0.05 * x + 0.2 * uniform_draw, x, z, 1.0],
             Family::Logistic => {
-                [f64::from(chance < 1.0 / (1.0 + libm::exp(1.0 - 0.5 * x))), x, z, 1.0]
+                [f64::from(uniform_draw < 1.0 / (1.0 + libm::exp(1.0 - 0.5 * x))), x, z, 1.0]
             }
-            Family::Poisson => [f64::from(chance < 0.15 * libm::exp(0.5 * x)), x, z, 30.0],
+            Family::Poisson => [f64::from(uniform_draw < 0.15 * libm::exp(0.5 * x)), x, z, 30.0],
             Family::Cox => {
-                let (time, end) = (
-                    libm::pow(libm::log(chance) * libm::exp(-0.5 * x), 2.0),
+                let (time, censoring_time) = (
+                    libm::pow(libm::log(uniform_draw) * libm::exp(-0.5 * x), 2.0),
                     3.0 * random.uniform(),
                 );
-                [f64::from(time < end), x, z, time.min(end)]
+                [f64::from(time < censoring_time), x, z, time.min(censoring_time)]
             }
         }
     };
@@ -128,7 +128,8 @@ fn draw_rows(family: Family, count: usize, random: &mut Random) -> Vec<Row> {
 
 #[test]
 fn cox_matches_the_published_fit_of_the_leukaemia_trial() {
-    // Freireich's 6-MP trial, with censored times negative. Efron's method gives 1.5721 for the control arm.
+    // Freireich's 6-MP trial, with censored times negative. Efron's method gives a log hazard ratio of 1.5721 for the
+    // control arm.
     let treated =
         [-6, 6, 6, 6, 7, -9, -10, 10, -11, 13, 16, -17, -19, -20, 22, 23, -25, -32, -32, -34, -35];
     let control = [1, 1, 2, 2, 3, 4, 4, 5, 5, 8, 8, 8, 8, 11, 11, 12, 12, 15, 17, 22, 23];
@@ -146,7 +147,7 @@ fn cox_matches_the_published_fit_of_the_leukaemia_trial() {
 }
 
 #[test]
-fn copies_of_a_persons_row_change_neither_estimates_nor_errors() {
+fn copies_of_a_persons_row_change_neither_estimates_nor_standard_errors() {
     for family in [Family::Linear, Family::Logistic, Family::Poisson] {
         let (model, rows) = (model(family, &["x", "z"]), draw_rows(family, 200, &mut Random(1)));
         let copies: Vec<Row> = rows.iter().flat_map(|row| [*row; 3]).collect();

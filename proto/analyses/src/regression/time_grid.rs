@@ -94,10 +94,13 @@ impl TimeGrid {
         let records =
             histogram.iter().map(|bin| (bin.events + bin.censored).max(0.0)).sum::<f64>().max(1.0);
         let mut edges = vec![self.edges[0]];
+        // The total `mass` of the bins that have been merged since the last edge.
         let mut pending = 0.0;
         for (bin, ends) in histogram.iter().zip(self.edges.windows(2)) {
             let share =
                 bin.events.max(0.0) / events + (bin.events + bin.censored).max(0.0) / records;
+            // The mean of the bin's shares of events and of records, scaled so that a bin of the target size has
+            // mass 1.
             let mass = share * target as f64 / 2.0;
             if pending + mass > 1.0 && edges.last() < Some(&ends[0]) {
                 edges.push(ends[0]);

@@ -1,4 +1,4 @@
-//! Symmetric and triangular matrices as packed vectors, for the loops that run once per row.
+//! Symmetric and triangular matrices as packed vectors, for the loops that run once per record.
 //!
 //! A symmetric matrix is sent as the rows of its upper triangle, times √2 off the diagonal. The vector's L2 norm is
 //! then the matrix's Frobenius norm, which for a positive semi-definite matrix is at most its trace.
@@ -7,7 +7,7 @@ use std::f64::consts::SQRT_2;
 
 use crate::linear_algebra::{Matrix, add_scaled};
 
-/// Returns the number of entries in a triangle.
+/// Returns the number of entries in the upper triangle, including the diagonal, of a square matrix with `size` rows.
 pub(super) fn length(size: usize) -> usize {
     size * (size + 1) / 2
 }

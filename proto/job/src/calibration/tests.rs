@@ -74,8 +74,9 @@ fn explicit_clip_norm_and_older_nodes_get_no_calibration_rounds() {
 
 #[test]
 fn uncalibrated_network_gets_a_larger_clip_norm() {
-    let stopping = network_job_toml("[evaluation]\nevery = 10\nkeep = \"best\"");
-    let spec = JobSpec::from_toml(&stopping).unwrap().with_resolved_defaults(&[1000; 5]);
+    let keeps_best_model = network_job_toml("[evaluation]\nevery = 10\nkeep = \"best\"");
+    let spec = JobSpec::from_toml(&keeps_best_model).unwrap().with_resolved_defaults(&[1000; 5]);
+    // A job that keeps its best model cannot have calibration rounds.
     assert_eq!((spec.training.calibration_rounds, spec.privacy.clip_norm), (0, 4.0));
 }
 
@@ -139,8 +140,9 @@ fn no_sum_makes_the_scale_negative_or_a_parameter_infinite() {
 }
 
 #[test]
-fn sums_that_drown_in_noise_leave_the_model_nearly_unchanged() {
+fn sums_dominated_by_noise_leave_the_model_nearly_unchanged() {
     let mut fit = Fit::new(Response::Binary, true);
+    // The last argument is the standard deviation of the noise in each sum.
     fit.update(Statistic::Totals, &[90.0, 10.0], 1000.0);
     fit.update(Statistic::Residuals, &[1000.0, 0.0], 1000.0);
     assert!(fit.adjustment().shifts[0].abs() < 0.1, "{fit:?}");

@@ -85,7 +85,8 @@ pub struct CategoryCard {
 }
 
 impl ColumnCard {
-    /// Returns a short description of the column's bounds or values, or an empty string if it has neither.
+    /// Returns a short description of the column's bounds or values, or an empty string if it has neither. A hidden
+    /// column is described as `hidden`.
     pub fn describe_range(&self) -> String {
         if self.hidden {
             return "hidden".to_owned();
@@ -112,9 +113,9 @@ impl ColumnCard {
         mistakes.check(check_line(&field(".about"), &self.about, MAX_ABOUT_CHARS));
         let kinds =
             [self.number.is_some(), self.date.is_some(), self.category.is_some(), self.hidden];
-        let has_one_kind = kinds.into_iter().filter(|kind| *kind).count() <= 1;
+        let has_at_most_one_kind = kinds.into_iter().filter(|kind| *kind).count() <= 1;
         mistakes.require(
-            has_one_kind,
+            has_at_most_one_kind,
             &field(""),
             "set at most one of number, date, category and hidden",
         );

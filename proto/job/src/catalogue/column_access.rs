@@ -22,7 +22,7 @@ pub struct UnpublishedColumns {
 
 impl UnpublishedColumns {
     /// Finds a job's unpublished columns. `persons` is the dataset's person identifier column. A job may always use it
-    /// to group records by person, because its values are then never released.
+    /// to group records by person, because the identifiers are then never released.
     #[must_use]
     pub fn from_job(spec: &JobSpec, card: Option<&DatasetCard>, persons: Option<&str>) -> Self {
         Self::from_columns(&distinct_columns_read(spec, persons), card)
@@ -190,6 +190,7 @@ mod tests {
         spec.data.features.extend((1..column_count).map(block));
         let text = r#"{"asked":{"by":"researcher/ada","on":"2026-01-01"},"commercial":false,"dataset":"d","epsilon":1.0,"operations":["training"],"purpose":"p","research":"general","title":"t","until":"2999-01-01"}"#;
         let study = Study { columns, ..Study::from_canonical(text).unwrap() };
+        // The study covers every column except the last categorical feature and the label.
         let label = spec.data.label.column.clone();
         assert_eq!(study.uncovered_columns(&spec, None), [name(column_count), label]);
     }

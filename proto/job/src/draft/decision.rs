@@ -1,4 +1,5 @@
-//! Commands that draft a job file report their decisions to the user, and ask a question when a guess is too risky.
+//! The decisions that a command reports to the user while it drafts a job file, and the questions that it asks when a
+//! guess is too risky.
 
 use serde::Serialize;
 use tributary_value::terminal::printable;

@@ -90,7 +90,7 @@ pub struct Draft {
     pub target: Target,
     /// The model's features.
     pub features: Vec<FeatureSpec>,
-    /// Where bounds and values come from.
+    /// The source of the features' numeric bounds and category values.
     pub bounds_from: BoundsFrom,
     /// Columns that are not read, with the reason.
     pub left_out: Vec<(String, String)>,

@@ -61,7 +61,7 @@ pub struct TuningDraft {
     pub texts: Texts,
     /// Context length in tokens; `None` for the default.
     pub context: Option<u32>,
-    /// The column that identifies persons, if they are the privacy unit.
+    /// The column that identifies persons, if the privacy unit is a person.
     pub person: Option<String>,
     /// The target epsilon; `None` for no differential privacy.
     pub epsilon: Option<f64>,

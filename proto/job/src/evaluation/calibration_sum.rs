@@ -93,10 +93,10 @@ fn compare(bins: &[Bin], source: &SumProperties) -> Comparison {
     let observed = mean(|bin| bin.hits).clamp(0.0, 1.0);
     // One more hit changes `observed - predicted` by (1 - p) / records, one more miss by -p / records, where p is the
     // bin's predicted probability.
-    let noise = mean(|bin| (1.0 - bin.predicted).powi(2) + bin.predicted.powi(2)) / records;
-    let sampling = Comparison::rate_variance(observed, records / source.weight);
-    let binning = mean(|bin| bin.records * bin.half_width).max(0.0);
-    let margin = z_score(1) * (sampling + source.sigma.powi(2) * noise).sqrt() + binning;
+    let noise_variance_factor = mean(|bin| (1.0 - bin.predicted).powi(2) + bin.predicted.powi(2)) / records;
+    let sampling_variance = Comparison::rate_variance(observed, records / source.weight);
+    let binning_error_bound = mean(|bin| bin.records * bin.half_width).max(0.0);
+    let margin = z_score(1) * (sampling_variance + source.sigma.powi(2) * noise_variance_factor).sqrt() + binning_error_bound;
     Comparison { records, predicted, observed, margin }
 }
 
@@ -104,6 +104,7 @@ fn compare(bins: &[Bin], source: &SumProperties) -> Comparison {
 fn curve(bins: &[Bin], source: &SumProperties, total: f64) -> Vec<Comparison> {
     // `share` is the required size as a fraction of the nominal group size, `total / CURVE_BINS`.
     let is_enough = |records: f64, bins: usize, share: f64| {
+        // Each bin has two noisy counts: its hits and its misses.
         let noise = source.sigma * (2.0 * bins as f64).sqrt();
         records >= (share * total / CURVE_BINS as f64).max(MIN_SIGNAL_TO_NOISE * noise).max(1.0)
     };
@@ -125,14 +126,14 @@ fn curve(bins: &[Bin], source: &SumProperties, total: f64) -> Vec<Comparison> {
 /// Compares the model's log loss with that of always predicting the observed rate, which is the label's entropy.
 fn binary_losses(counts: &Counts<'_>, source: &SumProperties) -> Option<LossComparison> {
     let (negatives, positives) = counts.class_totals()?;
-    let [miss_loss, hit_loss] = [negatives, positives].map(|n| -(n / counts.records).ln());
-    let constant = (negatives * miss_loss + positives * hit_loss) / counts.records;
+    let [negative_loss, positive_loss] = [negatives, positives].map(|n| -(n / counts.records).ln());
+    let constant = (negatives * negative_loss + positives * positive_loss) / counts.records;
     let (model, bins) = (counts.log_loss(), counts.by_bin().0.len() as f64);
     // Squared derivatives of the loss difference with respect to one bin's counts of negative and of positive records,
     // omitting each derivative's factor `1 / records`.
-    let slopes = [miss_loss, hit_loss].map(|loss| (loss + model - constant).powi(2));
-    let variance = LOSS_CAP.powi(2) + bins * slopes.iter().sum::<f64>();
-    let margin = z_score(1) * source.sigma * variance.sqrt() / counts.records;
+    let squared_derivatives = [negative_loss, positive_loss].map(|loss| (loss + model - constant).powi(2));
+    let noise_variance_factor = LOSS_CAP.powi(2) + bins * squared_derivatives.iter().sum::<f64>();
+    let margin = z_score(1) * source.sigma * noise_variance_factor.sqrt() / counts.records;
     Some(LossComparison { model, constant, margin })
 }
 
@@ -183,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_histogram_tells_a_calibrated_model_from_a_biased_one() {
+    fn histogram_distinguishes_a_calibrated_model_from_a_biased_one() {
         let calibrated = read(&histogram(0.0), 0.0).unwrap();
         // The expected values are the mean of the sigmoid over `[-3, 1]`, and the entropy of that rate.
         let overall = calibrated.means[0].overall;
@@ -198,7 +199,7 @@ mod tests {
 
         let biased = read(&histogram(-1.6), 14.0).unwrap();
         assert!(biased.means[0].is_biased && biased.is_worse_than_constant, "{biased:?}");
-        assert_eq!(read(&histogram(-1.6), 2000.0), None, "noise hides the records");
+        assert_eq!(read(&histogram(-1.6), 2000.0), None, "noise dominates the record count");
     }
 
     #[test]

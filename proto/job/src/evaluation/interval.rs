@@ -82,6 +82,8 @@ impl EvaluationMetrics {
         let counts = Counts::from_sum(sum, source.bins)?;
         let SumProperties { sigma, weight, .. } = *source;
         let n = counts.records;
+        // `sampling` is the sampling variance for one record, and `noise` is the standard deviation that the noise
+        // causes in the metric.
         let margin =
             |sampling: f64, noise: f64| deviations * (weight * sampling / n + noise * noise).sqrt();
         let accuracy = source.bins.has_accuracy().then(|| {
@@ -92,6 +94,8 @@ impl EvaluationMetrics {
         });
         let loss = counts.log_loss();
         let auc = counts.auc().zip(counts.auc_noise(sigma)).map(|(auc, noise)| {
+            // `ties` bounds the binning error: the order of a positive and a negative record in the same bin is
+            // unknown.
             let ties = counts.ties().unwrap_or_default();
             Interval::around(auc, margin(n * auc_variance(&counts, auc), noise) + ties, 1.0)
         });
@@ -163,7 +167,8 @@ mod tests {
 
     #[test]
     fn intervals_match_the_closed_form_formulas() {
-        // The sum has 100 negatives and 50 positives. The variance of its AUC must match Hanley and McNeil's formula.
+        // The sum has four bins with 100 negatives, four bins with 50 positives, and the total loss divided by
+        // `LOSS_CAP` (8). The variance of its AUC must match Hanley and McNeil's formula.
         let mut sum = [60.0, 20.0, 12.0, 8.0, 5.0, 10.0, 10.0, 25.0, 9.0];
         let source = SumProperties { bins: Bins::Probability, sigma: 0.0, weight: 1.0 };
         let actual = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();
@@ -196,7 +201,8 @@ mod tests {
 
     #[test]
     fn numeric_targets_report_squared_error_and_no_accuracy() {
-        // A hundred records with a mean squared error of 0.5.
+        // A hundred records with a mean squared error of 0.5. The last value is their total loss of 50 divided by
+        // `LOSS_CAP` (8).
         let source = SumProperties { bins: Bins::Numbers, sigma: 0.0, weight: 1.0 };
         let actual = EvaluationMetrics::from_sum(&[100.0, 0.0, 6.25], &source, 1.96).unwrap();
         assert_eq!((actual.accuracy, actual.auc, actual.calibration_error), (None, None, None));
@@ -261,6 +267,7 @@ mod tests {
                 let positive = record % 2 == 0;
                 sum[if positive { 4 + 3 - bin } else { bin }] += 1.0;
             }
+            // Add Gaussian noise with a standard deviation of 6, by the Box-Muller transform.
             for value in &mut sum {
                 let radius = (-2.0 * uniform().ln()).sqrt();
                 *value += 6.0 * radius * (std::f64::consts::TAU * uniform()).cos();

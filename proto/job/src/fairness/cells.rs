@@ -103,10 +103,12 @@ mod tests {
     #[test]
     fn a_record_counts_once_in_each_column() {
         let cells = Cells::from_spec(job("").spec());
+        // Including "other", the column `sex` has three groups and the column `age` has four.
         assert_eq!(cells.coordinates(), (3 + 4) * COORDINATES_PER_GROUP);
         let mut sum = vec![0.0; cells.coordinates()];
         cells.add(&[1, 2], true, 0.75, &mut sum);
         cells.add(&[1, 0], false, 0.25, &mut sum);
+        // The index 200 is out of range, so the record counts as "other".
         cells.add(&[200, 3], false, 0.5, &mut sum);
         for invalid in [f64::NAN, -0.1, 1.1] {
             cells.add(&[0, 0], true, invalid, &mut sum);
@@ -116,8 +118,8 @@ mod tests {
         assert_eq!((male.total(), male.with_label(Some(true))), (2.0, 1.0));
         let other = Counts { records: [[0.0, 1.0], [0.0, 0.0]], predicted: 0.5 };
         assert_eq!((cells.counts(&sum, 0, 2), cells.counts(&sum, 1, 3)), (other, other));
-        let last = Counts { records: [[0.0, 0.0], [0.0, 1.0]], predicted: 0.75 };
-        assert_eq!(cells.counts(&sum, 1, 2), last);
+        let oldest_age_group = Counts { records: [[0.0, 0.0], [0.0, 1.0]], predicted: 0.75 };
+        assert_eq!(cells.counts(&sum, 1, 2), oldest_age_group);
         assert_eq!(cells.counts(&sum, 0, 0), Counts::default());
     }
 

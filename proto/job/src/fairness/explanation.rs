@@ -66,8 +66,8 @@ fn explain_inconclusive(
     wording: Wording,
 ) -> String {
     let (low, high) = (name(pair.low), name(pair.high));
-    let Remedy { records: factor, noise: noise_factor } = pair.remedy();
-    if !factor.is_finite() || factor > MAX_FEASIBLE_FACTOR {
+    let Remedy { records: records_factor, noise: noise_factor } = pair.remedy();
+    if !records_factor.is_finite() || records_factor > MAX_FEASIBLE_FACTOR {
         return wording.pick(
             format!(
                 "the gap between {low} and {high} is so close to the limit that no feasible \
@@ -78,7 +78,7 @@ fn explain_inconclusive(
     }
     // Round up the factor by which the number of records must grow, and round down the noise multiplier, so that the
     // suggested values still give a conclusive verdict.
-    let factor = (factor * 10.0).ceil() / 10.0;
+    let records_factor = (records_factor * 10.0).ceil() / 10.0;
     let reduced_noise = noise_factor
         .map(|noise_factor| (noise_factor * noise * 10.0).floor() / 10.0)
         .filter(|reduced_noise| *reduced_noise > 0.0);
@@ -88,8 +88,8 @@ fn explain_inconclusive(
     wording.pick(
         format!(
             "at the current estimates, a conclusive verdict on {low} and {high} needs \
-            {factor:.1} times as many held-out records{alternative}"
+            {records_factor:.1} times as many held-out records{alternative}"
         ),
-        legacy::remedy(&low, &high, factor, &alternative),
+        legacy::remedy(&low, &high, records_factor, &alternative),
     )
 }

@@ -109,6 +109,7 @@ impl Pair {
     pub(super) fn remedy(&self) -> Remedy {
         let (target_variance_ratio, sampling_share) =
             (self.decisiveness * self.decisiveness, 1.0 - self.noise_share);
+        // `records` solves `sampling_share / records + noise_share / records^2 = target_variance_ratio`.
         let root = (sampling_share * sampling_share
             + 4.0 * target_variance_ratio * self.noise_share)
             .sqrt();
@@ -140,9 +141,9 @@ fn difference(low: &Rate, high: &Rate, deviations: f64, max_gap: f64) -> Interva
 /// consistent with zero (Fieller 1954, "Some problems in interval estimation"). The interval is `[0, 1]` if the higher
 /// rate is itself consistent with zero.
 fn ratio(low: &Rate, high: &Rate, deviations: f64) -> Interval {
-    let squared = deviations * deviations;
+    let z_squared = deviations * deviations;
     let (low_margin_squared, high_margin_squared) =
-        (squared * low.variance(), squared * high.variance());
+        (z_squared * low.variance(), z_squared * high.variance());
     // The interval's ends are the roots of `a r^2 - 2 b r + c`.
     let a = high.value * high.value - high_margin_squared;
     // Two zero rates count as equal.

@@ -71,7 +71,7 @@ impl Plan {
         let min_bytes = fixed_len(parameters, has_third_vector, self.numeric_features);
         // A state may also hold an adaptive clip factor, the evaluation history, and the sums of fairness or analysis
         // rounds.
-        let clip = if self.main().count_scale().is_some() { 8 } else { 0 };
+        let clip_factor_bytes = if self.main().count_scale().is_some() { 8 } else { 0 };
         let evaluations = match (&self.rules, self.evaluation()) {
             (Some(_), Some(evaluation)) => {
                 let count = self.schedule.evaluations;
@@ -81,7 +81,7 @@ impl Plan {
         };
         let keeps_sums = self.gate.is_some() || self.is_analysis;
         let sums = if keeps_sums { group_sums::max_bytes(&self.stored_sum_lengths()) } else { 0 };
-        (min_bytes, min_bytes + clip + sums + evaluations)
+        (min_bytes, min_bytes + clip_factor_bytes + sums + evaluations)
     }
 
     /// Decodes a state's canonical bytes. To establish that the state is valid, the caller must also verify its
@@ -118,7 +118,7 @@ mod tests {
         }
         let evaluated = job(&format!("{JOB}\n[evaluation]\nevery = 4\nkeep = \"best\"\n"));
         let (min_bytes, max_bytes) = evaluated.state_bytes();
-        let first = evaluated.initial_state().encode().len();
-        assert!(min_bytes < first && first < max_bytes, "{min_bytes} {first} {max_bytes}");
+        let initial_bytes = evaluated.initial_state().encode().len();
+        assert!(min_bytes < initial_bytes && initial_bytes < max_bytes, "{min_bytes} {initial_bytes} {max_bytes}");
     }
 }

@@ -22,8 +22,9 @@ pub struct BestEvaluation {
     pub parameters: Vec<f32>,
 }
 
-/// The tag that starts the evaluation history in an encoded state. An adaptive clip factor may occupy the same
-/// position, but the two cannot be confused: read as a float, the tag is far below any valid factor.
+/// The tag that starts the evaluation history in an encoded state. The factor by which adaptive clipping scales the
+/// clip norm may occupy the same position, but the two cannot be confused: read as a float, the tag is far below any
+/// valid factor.
 pub(crate) const TAG: &[u8; 8] = b"TRBEVAL1";
 /// Sentinel index for no best evaluation.
 const NO_BEST_EVALUATION: u32 = u32::MAX;

@@ -164,8 +164,9 @@ impl LabelRange {
                 }
             }
             Self::Count { max, exposed } => {
-                // Noise may make the estimated mean zero or negative, so derive a positive floor from the variance:
-                // for values from 0 to 1, the mean is at least the variance.
+                // Noise may make the estimated mean zero or negative, so derive a positive floor from the variance: for
+                // values from 0 to 1, the mean is at least the variance. The floor is a quarter of the estimated
+                // variance.
                 let mean = mean.max(deviation * deviation / 4.0) * max;
                 let deviation = deviation * max;
                 let unit = (DEVIATIONS_PER_UNIT * mean.max(deviation)).max(1.0);
@@ -174,7 +175,7 @@ impl LabelRange {
                 } else {
                     0.0
                 };
-                // Assume log-normal exposures.
+                // Assume log-normal exposures, whose mean is `exp(log_exposure_sd^2 / 2)` times their geometric mean.
                 let log_exposure_sd =
                     MAX_LOG_EXPOSURE / value_or(&norm.inverse_sd, first + 1, 1.0).max(1.0);
                 let log_mean_excess = if exposed {
@@ -326,6 +327,8 @@ mod tests {
         assert!((scale.mean - 2.0).abs() < 1e-6 && (scale.unit - 8.0).abs() < 1e-6);
         assert!(scale.prediction(f32::NAN, Some(30.0)).is_nan());
         let ten_months = LabelRange::scaled_exposure(300.0).unwrap();
+        // The scaled count 0.1 is 4 visits, so the target is 4 / 8. In 300 days 20 visits are expected, so the offset
+        // is ln(20 / 8).
         let found = training_targets(range, &norm, &[0.1, ten_months]);
         assert!((found[0] - 0.5).abs() < 1e-6 && (found[1] - 2.5_f32.ln()).abs() < 1e-4);
         let predictions =
@@ -338,6 +341,7 @@ mod tests {
     #[test]
     fn prediction_errors_match_worked_examples() {
         let number = LabelRange::from_label(&LabelSpec::number("y", 0.0, 200.0)).unwrap();
+        // The standard deviation is 20, so the loss normaliser is 2 * 20^2.
         let scale = number.scale(&norm(&[0.0], &[5.0]));
         assert_eq!(scale.error(70.0, 100.0), PredictionError { absolute: 30.0, loss: 900.0 });
         assert!((scale.loss_normaliser() - 800.0).abs() < 1e-3);

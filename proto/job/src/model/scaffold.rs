@@ -150,9 +150,11 @@ pub(crate) mod tests {
         state.completed = 1;
         state.control.as_mut().unwrap()[..2].fill(0.5);
         assert_eq!(plan.operation(1).unwrap().operation, Operation::Training);
-        let units = (plan.main().scale() * 5.0 * 7.5) as i64;
+        // This fixed-point sum gives a mean update of `K eta = 30 * 0.25 = 7.5` over five agencies, and thus a mean
+        // gradient of 1.
+        let fixed_point_sum = (plan.main().scale() * 5.0 * 7.5) as i64;
         let mut sum = vec![0; d];
-        sum[0] = units;
+        sum[0] = fixed_point_sum;
         let next = job.apply(&state, &sum, 3).unwrap();
         // Truncation to integers causes an error of at most `1 / (5 * scale)`.
         let close = |a: f32, b: f32| (a - b).abs() < 2e-3;
@@ -192,6 +194,8 @@ pub(crate) mod tests {
         state.control.as_mut().unwrap()[1] = 2.5;
         let bytes = state.encode();
         assert_eq!(bytes.len(), crate::model::state::fixed_len(d, true, features));
+        // The encoding has a 20-byte header, three model-sized `f32` vectors, and two `f32` values per feature for the
+        // normalisation.
         assert_eq!(bytes.len(), 20 + (3 * d + 2 * features) * 4);
         assert_eq!(ModelState::decode(&bytes, d, features, 0, &[]).unwrap(), state);
         let other = ModelState { control: Some(vec![0.0; d]), ..state.clone() };

@@ -63,6 +63,7 @@ pub struct Plan {
     pub(crate) calibration: Option<Calibration>,
     /// The operations other than the main one, in the order of [`Operation::ALL`].
     pub(crate) others: Vec<OperationPlan>,
+    /// The plan of the main operation: training or the query.
     pub(crate) main: OperationPlan,
     /// The operation of each round, if the job runs to its end.
     pub schedule: Schedule,

@@ -75,6 +75,7 @@ fn a_target_epsilon_covers_statistics_and_every_attempt() {
     let plan = plan(&format!("{JOB}reserve_spare_attempts = true"));
     let epsilon = plan.epsilon().unwrap().unwrap();
     assert!(epsilon.epsilon <= 2.0 && epsilon.epsilon > 1.9, "{epsilon:?}");
+    // The statistics round has three attempts, and the ten training rounds share ten spare attempts.
     assert_eq!(plan.rounds, 11);
     assert_eq!(plan.main().attempts, 20);
     let charged = ["statistics", "training", "evaluation"].map(|kind| charged(&plan, kind));
@@ -82,6 +83,7 @@ fn a_target_epsilon_covers_statistics_and_every_attempt() {
     assert_eq!(plan.operation(0).unwrap().operation, Operation::Statistics);
     assert_eq!(plan.operation(10).unwrap().operation, Operation::Training);
     assert!(plan.operation(11).is_none());
+    // Five agencies with 1000 records each sample at a rate of 0.1.
     assert_eq!(plan.batch, 500.0);
 }
 
@@ -90,6 +92,7 @@ fn clamped_sums_cannot_overflow_a_lane() {
     let plan = plan(JOB);
     assert_eq!(plan.releases().count(), 2);
     for kind in plan.releases() {
+        // The sum over the five agencies must fit a signed 32-bit lane.
         assert!(kind.clamp() * 5 < 1 << 31, "{kind:?}");
     }
 }
@@ -119,8 +122,8 @@ fn expected_plan_equals_the_plan_derived_from_the_manifest() {
     let expected = Plan::expected(&spec, &[1000; 5], false).unwrap();
     let hash = |plan: &Plan| plan.params_hash(plan.main()).unwrap();
     assert_eq!(hash(&expected), hash(&plan(JOB)));
-    let next = Plan::expected(&spec, &[1000; 5], true).unwrap();
-    assert!(next.for_operation(Operation::Statistics).is_none());
+    let continuation = Plan::expected(&spec, &[1000; 5], true).unwrap();
+    assert!(continuation.for_operation(Operation::Statistics).is_none());
     for (counts, message) in [
         (&[1000; 4][..], "4 declared record counts for 5 agencies"),
         (&[1000, 1000, 0, 1000, 1000][..], "c declares no records"),
@@ -168,8 +171,8 @@ fn budget_is_reserved_for_every_attempt_of_the_statistics_round() {
     let epsilon = |plan: &Plan| plan.epsilon().unwrap().unwrap().epsilon;
     assert!(epsilon(&five) > epsilon(&one));
     let text = JOB.replace(r#"    { kind = "numeric", column = "x", min = 0.0, max = 10.0 },"#, "");
-    let without = plan(&text);
-    assert_eq!(charged(&without, "statistics"), 0);
+    let without_numeric_features = plan(&text);
+    assert_eq!(charged(&without_numeric_features, "statistics"), 0);
 }
 
 #[test]
@@ -240,7 +243,9 @@ fn a_version_keeps_its_thresholds_and_its_bins() {
         let job = Job::new(Manifest { version, ..manifest(text) }).unwrap();
         let (plan, t) = (job.plan(), job.plan().thresholds);
         assert_eq!((t.corrupt, t.quorum, t.u_min), (corrupt, quorum, u_min), "{version}");
+        // The evaluation vector has one histogram for each of the two classes, followed by the loss.
         assert_eq!(plan.evaluation().unwrap().vector_len, evaluation_len);
+        // A job that tolerates no dropout gets `MAX_ATTEMPTS` (16) attempts per round.
         assert_eq!(plan.max_attempts, if u_min == 5 { 16 } else { 3 });
     }
     assert_eq!(Some(Version::minimum_for(&manifest(&text).spec)), Version::new(2));
@@ -256,6 +261,7 @@ fn a_job_that_standardises_nothing_has_no_statistics_round() {
     let plan = job.plan();
     assert!(plan.for_operation(Operation::Statistics).is_none());
     assert_eq!((plan.rounds, plan.numeric_features), (10, 0));
+    // These are the weights and biases for three inputs, four hidden units and three classes.
     assert_eq!(plan.layout.total(), (3 * 4 + 4) + (4 * 3 + 3));
     assert_eq!(Job::from_canonical(job.text()).unwrap().manifest(), job.manifest());
 }

@@ -205,12 +205,13 @@ impl Key {
             }
             Self::Bands { width, first, count, times, .. } => {
                 errors.require(is_number, field, "needs a numeric column");
+                // `times` is the multiplier in SQL's `FLOOR(x / width) * times`.
                 let positive = width.is_finite() && *width > 0.0 && times.is_finite();
                 errors.require(positive, field, "needs a finite width above 0");
-                let first_is_exact = first.unsigned_abs() < 1 << 52;
+                let first_is_exact_in_f64 = first.unsigned_abs() < 1 << 52;
                 let count = (1..=MAX_VALUES).contains(&(*count as usize));
                 errors.require(
-                    first_is_exact && count,
+                    first_is_exact_in_f64 && count,
                     field,
                     "needs between 1 and 1,000 bands, with a first index below 2^52 in magnitude",
                 );

@@ -95,7 +95,7 @@ impl QuerySpec {
         let columns: Vec<Cow<'_, str>> =
             moments.columns.iter().map(|name| self.display_name(name)).collect();
         let (any_column, columns) = (columns.join(" or "), columns.join(" and "));
-        let subject = |powers: &[u8; 2]| match powers {
+        let describe_sum = |powers: &[u8; 2]| match powers {
             [0, 0] => wording.pick(
                 format!("the number of rows with a value for {columns}"),
                 format!("how many have {columns}"),
@@ -111,7 +111,7 @@ impl QuerySpec {
                 )
             }
         };
-        let mut sums: Vec<String> = moments.products.iter().map(subject).collect();
+        let mut sums: Vec<String> = moments.products.iter().map(describe_sum).collect();
         sums.push(wording.pick(
             format!("the number of rows where {any_column} is missing"),
             format!("how many lack {columns}"),
@@ -123,8 +123,8 @@ impl QuerySpec {
     fn display_name<'a>(&'a self, column: &'a str) -> Cow<'a, str> {
         match self.columns.get(column) {
             // A complete date or timestamp keeps its column's name.
-            Some(Column::Time { column: subject, part, .. }) if subject != column => {
-                Cow::Owned(format!("the {} of {}", part.description(), quoted(subject)))
+            Some(Column::Time { column: source_column, part, .. }) if source_column != column => {
+                Cow::Owned(format!("the {} of {}", part.description(), quoted(source_column)))
             }
             _ => quoted(column),
         }
@@ -331,7 +331,8 @@ mod tests {
             descriptions,
             expected.map(|description| format!("{description}drawn at random"))
         );
-        // Under older manifest versions, it is unknown how each agency selected a person's rows.
+        // Under manifest versions before 10, such as `WITH_HEADROOM` (9), it is unknown how each agency selected a
+        // person's rows.
         assert!(!person_with_limit(1).describe(Version::WITH_HEADROOM).contains("random"));
     }
 

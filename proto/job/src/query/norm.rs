@@ -8,8 +8,8 @@
 //!
 //! **A person** may have arbitrary rows. Each table independently takes up to `records` of the person's rows, at worst
 //! all in one cell, which gives `records` times a row's norm. Exclusive conditions do not help, because different rows
-//! can reach different tables. In a person count, each person adds 1 to at most `records` cells, and to no more cells
-//! than exist.
+//! can reach different tables. In a person count (a table that counts distinct persons), each person adds 1 to at most
+//! `records` cells, and to no more cells than exist.
 //!
 //! If the query also has sums over rows, person counts are scaled up before the noise is added. Otherwise the noise
 //! that hides a person's many rows would swamp a count that the person changes by only 1.
@@ -118,26 +118,27 @@ mod tests {
 
     #[test]
     fn sensitivity_is_derived_from_the_requested_sums() {
-        let norm = |tables: &[Tally]| {
+        let squared_norm = |tables: &[Tally]| {
             let spec = QuerySpec { tables: tables.to_vec(), ..spec() };
-            let norm = spec.norm_squared(Version::NEWEST);
+            let squared_norm = spec.norm_squared(Version::NEWEST);
             assert_eq!(
-                norm,
+                squared_norm,
                 spec.norm_squared(VERSION_9),
                 "both versions must agree when one row can reach all tables"
             );
-            norm
+            squared_norm
         };
-        assert_eq!(norm(&[rows()]), 1);
+        assert_eq!(squared_norm(&[rows()]), 1);
         // A row adds either its value or 1 to the missing count, never both, so the two sums add only 1 to the squared
         // norm.
         let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() };
-        assert_eq!(norm(std::slice::from_ref(&mean)), 2);
-        let present = Tally { moments: vec![moments(&["x"], &[[0, 0]])], ..Tally::default() };
-        assert_eq!(norm(&[present]), 1);
+        assert_eq!(squared_norm(std::slice::from_ref(&mean)), 2);
+        let non_missing_count = Tally { moments: vec![moments(&["x"], &[[0, 0]])], ..Tally::default() };
+        assert_eq!(squared_norm(&[non_missing_count]), 1);
+        // Each product is given by the powers of x and y: x, y, x^2, y^2 and xy.
         let all = [[1, 0], [0, 1], [2, 0], [0, 2], [1, 1]];
         let correlation = Tally { moments: vec![moments(&["x", "y"], &all)], ..rows() };
-        assert_eq!(norm(&[correlation, mean]), 6 + 2);
+        assert_eq!(squared_norm(&[correlation, mean]), 6 + 2);
     }
 
     /// Three counts with exclusive conditions need only the noise of one.
@@ -176,6 +177,8 @@ mod tests {
     #[test]
     fn person_counts_are_scaled_up_if_the_query_also_sums_rows() {
         let persons = Tally { persons: true, ..rows() };
+        // Returns the last table's weight in the newest version and in version 9, and the squared norm in the newest
+        // version.
         let weights_and_norm = |tables: &[Tally], records| {
             let person = Some(Person { column: "who".into(), records });
             let spec = QuerySpec { tables: tables.to_vec(), person, ..spec() };

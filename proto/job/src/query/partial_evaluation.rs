@@ -90,6 +90,7 @@ impl Constants<'_> {
                 let others = [SqlBool::Unknown; 2].into_iter();
                 others.chain(texts.map(|_| SqlBool::Unknown)).chain(numbers).collect()
             }
+            // The only other test of a single column is `Filter::Missing`.
             _ => {
                 let others = [SqlBool::Yes, SqlBool::No].into_iter();
                 others

@@ -16,7 +16,8 @@ impl PlanInputs<'_> {
     /// fraction of the records that contributes.
     ///
     /// All records may fall into the same coordinate. Privacy units are sampled and held out (by hash) independently,
-    /// so the bound fails with probability below 10^-13: less than once in 10^9 rounds for 2000 agencies.
+    /// so the bound fails with probability below 10^-13 per agency and round: less than once in 10^9 rounds for 2000
+    /// agencies.
     pub(super) fn max_coordinate_total(&self, clip_norm: f64, share: f64) -> f64 {
         let records = self.max_records as f64;
         // The maximum contribution of one unit and of all units. For text, the declared count (of texts or windows)

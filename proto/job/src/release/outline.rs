@@ -69,8 +69,8 @@ impl PlanInputs<'_> {
         noise_multiplier: f64,
     ) -> ReleaseParameters {
         // Both the per-coordinate clamp and the integer width are sized for `units` privacy units per node. This
-        // suffices for larger tables too: measurements sample only about that many units, and the units' gradients
-        // rarely all add up in one coordinate.
+        // suffices for larger tables too: measurements sample only about that many units, and in training the units'
+        // gradients rarely all point along one coordinate.
         let units = if self.is_large() { MAX_MEASURED_RECORDS } else { self.max_records };
         ReleaseParameters {
             clip_norm,

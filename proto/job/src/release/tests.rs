@@ -27,14 +27,14 @@ fn noise_by_version() -> Vec<[(JobPrivacy, f64); 2]> {
         assert_eq!(Version::known_for(&spec, &declared, false, 12), Version::TWELVE);
         assert_eq!(Version::known_for(&spec, &declared, false, 11), Version::WITH_LOSS_ACCOUNTANT);
         let noise_multiplier = |job: &JobPrivacy| job.main.release.parameters.noise_multiplier;
-        let before = noise_multiplier(&planned(10));
-        [11, 12].map(planned).map(|job| (job.clone(), noise_multiplier(&job) / before))
+        let version_10_multiplier = noise_multiplier(&planned(10));
+        [11, 12].map(planned).map(|job| (job.clone(), noise_multiplier(&job) / version_10_multiplier))
     };
     [stopping, states].map(compare_versions).into()
 }
 
 /// Up to version 11, a record can be held out in one round and trained on in another, if its table changes between
-/// them.
+/// those rounds. Version 11 nevertheless needs less noise than version 10, because its accountant is tighter.
 #[test]
 fn version_11_charges_training_and_evaluation_sequentially() {
     for [(job, ratio), _] in noise_by_version() {

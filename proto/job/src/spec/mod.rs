@@ -260,23 +260,23 @@ impl JobSpec {
         let model =
             require_section("model", is_default(&self.model)).and_then(|()| self.model.validate());
         let model = errors.check(model);
-        let is_valid = data && model && errors.check(self.model.validate_for(&self.data));
+        let is_model_valid_for_data = data && model && errors.check(self.model.validate_for(&self.data));
         let training = require_section("training", is_default(&self.training));
         let training = errors.check(training.and_then(|()| self.training.validate()));
-        let privacy = errors.check(self.privacy.validate());
-        let local = training && privacy && errors.check(self.validate_local());
-        if is_valid && local {
+        let is_privacy_valid = errors.check(self.privacy.validate());
+        let is_local_training_valid = training && is_privacy_valid && errors.check(self.validate_local());
+        if is_model_valid_for_data && is_local_training_valid {
             errors.check(crate::model::personal::check(self));
         }
         errors.check(self.validate_persons());
         if data {
             errors.check(self.validate_evaluation());
         }
-        if is_valid {
+        if is_model_valid_for_data {
             errors.check(fairness::check(self));
             errors.check(crate::calibration::check(self));
         }
-        if let Some(trees) = self.model.family().forest().filter(|_| is_valid) {
+        if let Some(trees) = self.model.family().forest().filter(|_| is_model_valid_for_data) {
             errors.check(family::trees::check(self, trees));
         }
         if let Some(card) = &self.card {

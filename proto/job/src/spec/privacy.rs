@@ -50,7 +50,8 @@ impl PrivacyMode {
         self != Self::None
     }
 
-    /// Returns the scope of the noise on which the guarantee relies.
+    /// Returns whose noise the guarantee relies on: that of all nodes together, of each node alone, or of the
+    /// aggregator.
     pub fn noise(self) -> NoiseScope {
         match self {
             Self::RecordLocal => NoiseScope::Local,
@@ -169,7 +170,7 @@ impl PrivacySpec {
         let positive = |v: f64| v.is_finite() && v > 0.0;
         let mut errors = ErrorCollector::default();
         let rate_is_valid = positive(self.sampling_rate) && self.sampling_rate <= 1.0;
-        let delta = self.delta > 0.0 && self.delta < 0.01;
+        let delta_is_valid = self.delta > 0.0 && self.delta < 0.01;
         for (field, value, is_valid, bounds) in [
             (
                 "clip_norm",
@@ -178,7 +179,7 @@ impl PrivacySpec {
                 "between 1e-20 and 1e20",
             ),
             ("sampling_rate", self.sampling_rate, rate_is_valid, "in (0, 1]"),
-            ("delta", self.delta, delta, "in (0, 0.01)"),
+            ("delta", self.delta, delta_is_valid, "in (0, 0.01)"),
         ] {
             let problem = if value.is_nan() {
                 format!(
@@ -230,12 +231,12 @@ impl AdaptiveClip {
         let problem = "mode \"none\" does not support adaptive clipping: remove `adaptive_clip`";
         require(mode.is_private(), "privacy.adaptive_clip", problem)?;
         let mut errors = ErrorCollector::default();
-        let quantile = self.quantile > 0.0 && self.quantile < 1.0;
-        errors.require(quantile, &field("quantile"), "must be in (0, 1)");
+        let quantile_is_valid = self.quantile > 0.0 && self.quantile < 1.0;
+        errors.require(quantile_is_valid, &field("quantile"), "must be in (0, 1)");
         let rate_is_valid = self.learning_rate > 0.0 && self.learning_rate <= 1.0;
         errors.require(rate_is_valid, &field("learning_rate"), "must be in (0, 1]");
-        let noise = self.count_noise.is_none_or(|v| (1e-3..=1e9).contains(&v));
-        errors.require(noise, &field("count_noise"), "must be between 0.001 and 1e9");
+        let noise_is_valid = self.count_noise.is_none_or(|v| (1e-3..=1e9).contains(&v));
+        errors.require(noise_is_valid, &field("count_noise"), "must be between 0.001 and 1e9");
         errors.into_result()
     }
 }

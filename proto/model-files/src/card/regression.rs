@@ -17,7 +17,7 @@ pub(super) fn figures(
     let Some(range) = LabelRange::from_label(&spec.data.label) else { return Vec::new() };
     let scale = range.scale(&state.normalisation);
     let (column, is_count) = (&spec.data.label.column, matches!(range, LabelRange::Count { .. }));
-    let [explained, loss, dispersion_name, unit] = if is_count {
+    let [explained_share_name, loss, dispersion_name, unit] = if is_count {
         [
             "explained_deviance",
             MEAN_DEVIANCE,
@@ -37,10 +37,11 @@ pub(super) fn figures(
     let errors = pointwise.misses.zip(simultaneous.misses);
     let intervals = errors
         .and_then(|(pointwise, simultaneous)| pointwise.explained.zip(simultaneous.explained));
-    // The wording of model cards is fixed. "These means" are the measured mean errors of the model and the baseline.
+    // The wording of model cards is fixed. In the text below, "these means" are the measured mean errors of the model
+    // and the baseline.
     let explained_share = intervals.map(|intervals| {
         figure(
-            explained,
+            explained_share_name,
             &format!("share of the {dispersion_name}"),
             wording.pick(
                 "maximum variances of the model's and the baseline's errors with these means, \

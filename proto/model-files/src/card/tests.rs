@@ -66,14 +66,14 @@ fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
         let sum = match operation.operation {
             Operation::Evaluation => {
                 let Some((correct, loss)) = next.next() else { break };
-                let wrong = (1000 - correct) / 2;
+                let wrong_per_class = (1000 - correct) / 2;
                 // The vector is a score histogram for each of the two classes, followed by the loss. Put all records in
                 // the outermost bins of each histogram.
                 let bins = operation.vector_len as usize / 2;
                 let mut records = vec![0; 2 * bins + 1];
                 (records[0], records[2 * bins - 1], records[2 * bins]) =
                     (correct / 2, correct / 2, *loss);
-                (records[bins - 1], records[bins]) = (wrong, wrong);
+                (records[bins - 1], records[bins]) = (wrong_per_class, wrong_per_class);
                 records.iter().map(|v| (*v as f64 * operation.scale()) as i64).collect()
             }
             // The sums of other rounds are arbitrary.
@@ -111,6 +111,7 @@ fn card_reports_the_best_of_three_evaluations() {
         "Dunn 1961",
         "| 2 | 1000 | 0.7000 ±",
         "Epsilon 1.9",
+        // The job reserves nine attempts for its three evaluations.
         "9 for evaluation",
         "5 agencies with 5000 declared records",
         "tributary model verify",

@@ -218,6 +218,7 @@ fn dataset(job: &Lineage, used: &DatasetUse, wording: Wording) -> Value {
         insert_if(&mut object, "description", json!(description), true);
         insert_if(&mut object, "licenses", license(&terms.describe()), true);
     }
+    // `together` is set if this entry merges all datasets of a job that forbids naming its agencies.
     let terms = used.together.as_ref().map(|merged| merged.terms.describe()).unwrap_or_default();
     insert_if(&mut object, "licenses", license(&terms), !terms.is_empty());
     object

@@ -132,9 +132,9 @@ impl Lineage {
         predecessor: Option<Self>,
     ) -> Result<Self, ProvenanceError> {
         let (spec, manifest) = (job.spec(), job.manifest());
-        let start = manifest.start.as_ref().map(|start| start.job.clone());
-        if start != predecessor.as_ref().map(|predecessor| predecessor.job_hash.clone()) {
-            return Err(ProvenanceError::Predecessor(start));
+        let expected_predecessor_hash = manifest.start.as_ref().map(|expected_predecessor_hash| expected_predecessor_hash.job.clone());
+        if expected_predecessor_hash != predecessor.as_ref().map(|predecessor| predecessor.job_hash.clone()) {
+            return Err(ProvenanceError::Predecessor(expected_predecessor_hash));
         }
         let mut stated: BTreeMap<String, Vec<VerifiedSource>> = BTreeMap::new();
         for source in sources {
@@ -281,6 +281,7 @@ impl DatasetUse {
 
 /// A verified source statement.
 struct VerifiedSource {
+    /// The first round to which the statement applies.
     from_round: u32,
     statement: SourceStatement,
     card: Option<DatasetCard>,

@@ -130,14 +130,14 @@ pub fn release_files(
     let lineage = &lineage.clone().into_released();
     let card = card.clone().with_lineage(lineage);
     let mut files: BTreeMap<String, Vec<u8>> = files.into_iter().collect();
-    let model = sha256(files.get(MODEL).ok_or(ProvenanceError::NoModel)?);
-    let statement = in_toto::statement(lineage, &model, at);
+    let model_hash = sha256(files.get(MODEL).ok_or(ProvenanceError::NoModel)?);
+    let statement = in_toto::statement(lineage, &model_hash, at);
     let envelope = in_toto::Envelope::seal(&statement, signer)?;
     let documents = [
         (LINEAGE, to_pretty_json(lineage)?),
         (IN_TOTO, to_pretty_json(&json(&envelope)?)?),
-        (PROV, to_pretty_json(&prov::document(lineage, &model, at))?),
-        (BOM, to_pretty_json(&bom::document(lineage, &card, &model, at))?),
+        (PROV, to_pretty_json(&prov::document(lineage, &model_hash, at))?),
+        (BOM, to_pretty_json(&bom::document(lineage, &card, &model_hash, at))?),
         (KEY, signer.public_pem()),
     ];
     for (name, text) in card.files()?.into_iter().chain(documents) {

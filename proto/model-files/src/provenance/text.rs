@@ -59,6 +59,7 @@ impl Lineage {
     fn describe_terms(&self, predecessors: &[Self]) -> Vec<String> {
         let uses = once(self).chain(predecessors).flat_map(|job| &job.datasets);
         let uses = uses.filter(|used| used.rounds > 0);
+        // `together` is set on an entry that merges all datasets of a job that forbids naming agencies.
         let (without_card, with_terms): (Vec<&DatasetUse>, Vec<&DatasetUse>) =
             uses.partition(|used| used.card.is_none() && used.together.is_none());
         let agency_note = |applies_to: &dyn Fn(&DatasetUse) -> bool| {

@@ -82,7 +82,8 @@ impl Kernel {
     fn agrees_with_portable(self) -> bool {
         fn agrees<L: Lane>(kernel: Kernel, sign: Sign) -> bool {
             let key = MaskKey::copied(&[0x5a; 32]);
-            // The range starts and ends inside a group of AES blocks, and crosses counter value 2^32.
+            // The range starts and ends inside a group of AES blocks, and crosses counter value 2^32, which is at byte
+            // 2^36 of the stream.
             let first = (1u128 << 36) / L::BYTES as u128 - 1001;
             let (mut lanes, mut expected) = ([L::default(); 2003], [L::default(); 2003]);
             Stream::new(kernel, &key).apply(sign, first, &mut lanes);

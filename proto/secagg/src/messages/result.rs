@@ -102,8 +102,8 @@ impl Wire for ResultAck {
     }
 }
 
-/// The round certificate: signatures of a quorum of survivors on the same state. The next round and any released model
-/// depend on it.
+/// The round certificate (`Qc` stands for quorum certificate): signatures of a quorum of survivors on the same state.
+/// The next round and any released model depend on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResultQc {
     /// The attempt's context hash.

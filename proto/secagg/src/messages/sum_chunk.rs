@@ -58,6 +58,7 @@ impl SumChunk {
 #[derive(Clone)]
 pub struct ChunkData {
     bytes: Bytes,
+    /// The offset in `bytes` at which the lanes begin.
     start: usize,
 }
 

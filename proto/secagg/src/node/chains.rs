@@ -28,6 +28,7 @@ pub const MAX_STEPS_AHEAD: u64 = 1 << 16;
 /// ([`Self::to_secret_bytes`]) before the node sends its commit message, which is its first message in an attempt.
 pub struct NodeEpoch {
     roster: Digest,
+    /// The number of nodes in the roster.
     size: u16,
     me: NodeIndex,
     epoch: u32,
@@ -35,8 +36,10 @@ pub struct NodeEpoch {
     graph_seed: Digest,
     members: NodeSet,
     graph: Arc<Graph>,
+    /// The job's limit on attempts per round, or `None` until the first step is used.
     max_attempts: Option<u16>,
     last_spent: Option<(u32, u16)>,
+    /// The step number of the keys in `chains`, which is the lowest step that may still be used.
     step: u64,
     chains: BTreeMap<NodeIndex, ChainKey>,
 }
@@ -318,6 +321,7 @@ mod tests {
         for at in [(1, 1), (1, 0), (0, 2), (2, 3)] {
             assert!(matches!(spend(&mut epoch, at), Err(Fault::PeerMisbehaved { .. })), "{at:?}");
         }
+        // Round 60,000 starts at step 180,000, which is more than `MAX_STEPS_AHEAD` steps ahead.
         assert!(matches!(spend(&mut epoch, (60_000, 0)), Err(Fault::Misuse { .. })));
         // `max_attempts` must not change within an epoch (here from 3 to 4).
         let other = epoch.spend((2, 0), 4, |_, chain| chain.edge(&Digest::ZERO));

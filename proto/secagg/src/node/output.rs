@@ -60,7 +60,7 @@ pub enum NodePhase {
     AwaitingVector,
     /// The vector is ready; waiting for permission to upload.
     Ready,
-    /// Masked; waiting for its turn to upload.
+    /// Masked its vector; waiting for its turn to upload.
     Masked,
     /// The aggregator has requested the upload; waiting until the budget charge is durable.
     AwaitingCharge,
@@ -68,7 +68,7 @@ pub enum NodePhase {
     Uploaded,
     /// Signed the survivor manifest; waiting for a quorum certificate on it.
     Acknowledged,
-    /// Revealed its shares; waiting for the sum.
+    /// Revealed the secret shares that it holds for unmasking; waiting for the sum.
     Revealed,
     /// Received the sum; waiting for the caller to compute the new state.
     Opened,

@@ -94,6 +94,7 @@ fn weakened_sparse_thresholds_are_refused() {
     ] {
         assert!(weak.check().is_err(), "{weak:?}");
     }
+    // `good.degree` is 110. Each of these degrees is odd, out of range, or too high for `good.shamir_t`.
     for degree in [0, 1, 109, 111, 112, 198, 199, 200, 256, u16::MAX] {
         assert!(Thresholds { degree, ..good }.check().is_err(), "{degree}");
     }

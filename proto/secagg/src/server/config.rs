@@ -21,8 +21,10 @@ pub struct ServerConfig {
     pub(crate) roster: Arc<Roster>,
     pub(crate) identity: Arc<Identity>,
     pub(crate) threads: NonZeroUsize,
+    /// The maximum number of concurrent uploads.
     pub(crate) uploads: NonZeroUsize,
     pub(crate) scratch: Scratch,
+    /// The buffer of an earlier sum, which a later sum of the same size reuses.
     pub(crate) spare: SpareBuffer,
     pub(crate) min_survivors: u16,
 }

@@ -328,6 +328,7 @@ impl ServerEpoch {
         Ok(())
     }
 
+    /// Ends the current stage with the messages received so far, and enters the next stage.
     fn close(&mut self, out: &mut Vec<ServerOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Aborted) {
             Stage::Hellos(hellos) => self.close_hellos(hellos, out),
@@ -354,6 +355,7 @@ impl ServerEpoch {
         let message = EpochHellos { context: self.context, hellos: entries };
         let roll = HelloList { hellos, digest: message.roll(roster) };
         out.push(ServerOutput::SendAll(members, message.into()));
+        // A complete communication graph needs no randomness, so the nodes do not reveal their coins.
         if roster.thresholds.is_complete() {
             return self.send_peers(roll, Vec::new(), Digest::ZERO, out);
         }
@@ -465,13 +467,13 @@ impl ServerEpoch {
     ) -> Stage {
         let mut members = NodeSet::from_nodes(self.config.roster.size(), dones.keys().copied());
         let responders = members.clone();
-        let pairs = dones
+        let disputed_pairs = dones
             .iter()
             .flat_map(|(node, done)| done.without.iter().map(|other| (*node, other)))
             .filter(|(_, other)| members.contains(*other))
             .collect();
         for (node, against) in
-            resolve_disputes(pairs, &responders, self.config.roster.thresholds.corrupt)
+            resolve_disputes(disputed_pairs, &responders, self.config.roster.thresholds.corrupt)
         {
             members.remove(node);
             let why = format!("its key confirmation and that of node {against} do not match");
@@ -484,11 +486,11 @@ impl ServerEpoch {
         Stage::Complete(EpochFacts { members, ..facts })
     }
 
-    /// Notifies the `late` nodes that the epoch continues without them.
-    fn leave_out(&self, late: &NodeSet, out: &mut Vec<ServerOutput>) {
-        if !late.is_empty() {
+    /// Notifies the `omitted` nodes that the epoch continues without them.
+    fn leave_out(&self, omitted: &NodeSet, out: &mut Vec<ServerOutput>) {
+        if !omitted.is_empty() {
             let abort = self.abort(AbortReason::NotIncluded, 0, 0);
-            out.push(ServerOutput::SendAll(late.clone(), abort.into()));
+            out.push(ServerOutput::SendAll(omitted.clone(), abort.into()));
         }
     }
 

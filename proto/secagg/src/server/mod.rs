@@ -120,18 +120,18 @@ impl ServerRound {
             return Ok(out);
         };
         if message.kind() != Kind::MaskedChunk {
-            let found = message.encode();
+            let encoded = message.encode();
             match self.core.seen.get(&(from, message.kind())) {
-                Some(known) if *known == found => return Ok(out),
-                Some(known) => {
-                    let evidence = Evidence::Equivocation { first: known.clone(), second: found };
+                Some(earlier) if *earlier == encoded => return Ok(out),
+                Some(earlier) => {
+                    let evidence = Evidence::Equivocation { first: earlier.clone(), second: encoded };
                     let why = format!("sent two different {} messages", message.kind());
                     let evidence = message.signed_statement().map(|_| evidence);
                     self.evict(from, Refusal { why, evidence }, &mut out);
                     return Ok(out);
                 }
                 None => {
-                    self.core.seen.insert((from, message.kind()), found);
+                    self.core.seen.insert((from, message.kind()), encoded);
                 }
             }
         }
@@ -288,6 +288,7 @@ impl ServerRound {
         }
     }
 
+    /// Ends the current phase, which starts the next phase, certifies the round or aborts the attempt.
     fn close(&mut self, out: &mut Vec<ServerOutput>) {
         let stage = match std::mem::replace(&mut self.stage, Stage::Aborted) {
             Stage::Running(stage) => stage,

@@ -12,8 +12,8 @@ use crate::sum::Accumulator;
 pub(super) type Commits = BTreeMap<NodeIndex, RoundCommit>;
 
 /// The inputs of the share relays (the messages that forward secret shares to each node): all commits, the set of
-/// committed nodes and a quorum's signatures on the context. Signatures are deterministic, so a relay can be rebuilt
-/// from these when it is needed as evidence.
+/// committed nodes and a quorum's signatures on the context. Signatures are deterministic, so an identical relay can be
+/// rebuilt from these inputs when it is needed as evidence.
 pub(super) struct Relays {
     pub(super) commits: Commits,
     pub(super) committed: NodeSet,
@@ -28,6 +28,7 @@ impl Relays {
 
     /// Builds and signs the share relay for a node.
     pub(super) fn relay(&self, core: &AttemptState, node: NodeIndex) -> ShareRelay {
+        // A dealer is a node that distributes secret shares, and a parcel holds its encrypted shares for one recipient.
         let parcel_from = |dealer: NodeIndex| {
             let entry = self.commits.get(&dealer)?.entry(node)?;
             Some(entry.parcel.clone())

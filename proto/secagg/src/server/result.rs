@@ -12,6 +12,7 @@ use crate::messages::{AbortReason, NodeMessage, ResultAck, ResultQc};
 /// The phase that waits for the hash of the new model state from each survivor and from the aggregator itself.
 pub(super) struct Certifying {
     survivors: NodeSet,
+    /// The hash of the survivor manifest.
     manifest: Digest,
     sum_root: Digest,
     acks: BTreeMap<NodeIndex, ResultAck>,
@@ -34,10 +35,10 @@ impl Phase for Certifying {
     }
 
     fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
-        let have = self.acks.len() + self.awaited(core).len();
+        let max_possible_acks = self.acks.len() + self.awaited(core).len();
         Shortfall::check(
             AbortReason::TooFewAttestations,
-            have,
+            max_possible_acks,
             core.config.roster.thresholds.quorum,
         )
     }

@@ -96,7 +96,9 @@ impl From<&str> for Refusal {
 /// The reason why an attempt must be aborted.
 pub(super) struct Shortfall {
     pub(super) reason: AbortReason,
+    /// The number of nodes or responses available; 0 if the reason involves no count.
     pub(super) have: usize,
+    /// The minimum for `have`; 0 if the reason involves no count.
     pub(super) need: u16,
     pub(super) blamed: Vec<NodeIndex>,
 }
@@ -125,6 +127,7 @@ pub(super) struct AttemptState {
     /// The encoded messages accepted so far, for detecting and proving equivocation.
     pub(super) seen: BTreeMap<(NodeIndex, Kind), Vec<u8>>,
     pub(super) survivors: Option<NodeSet>,
+    /// The hash of the model state that the aggregator computed from the sum, once the caller has supplied it.
     pub(super) state_hash: Option<Digest>,
 }
 

@@ -21,6 +21,8 @@ pub(super) struct Acknowledging {
 }
 
 impl Acknowledging {
+    /// Signs the survivor manifest and sends it to the survivors. `granted_hash` is the hash of the set of nodes that
+    /// were permitted to upload, and `roots` are the root hashes of the survivors' masked vectors.
     pub(super) fn new(
         core: &AttemptState,
         masked: MaskedSum,
@@ -53,8 +55,8 @@ impl Phase for Acknowledging {
     }
 
     fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
-        let have = self.acks.len() + self.awaited(core).len();
-        Shortfall::check(AbortReason::TooFewAcks, have, core.config.roster.thresholds.quorum)
+        let possible_acks = self.acks.len() + self.awaited(core).len();
+        Shortfall::check(AbortReason::TooFewAcks, possible_acks, core.config.roster.thresholds.quorum)
     }
 
     fn accept(

@@ -26,6 +26,7 @@ use crate::workers;
 /// Waits for the survivors' shares.
 pub(super) struct Unmasking {
     masked: MaskedSum,
+    /// The hash of the survivor manifest.
     manifest: Digest,
     shares: BTreeMap<NodeIndex, UnmaskShares>,
 }
@@ -48,6 +49,7 @@ impl Unmasking {
         holder: NodeIndex,
         shares: &UnmaskShares,
     ) -> Result<(), Refusal> {
+        // Returns the dealers in `set` that dealt shares to `holder`.
         let held = |set: &NodeSet| {
             let mut held = core.graph.peers(holder).intersection(set);
             if core.graph.is_complete() && set.contains(holder) {
@@ -127,7 +129,8 @@ impl Unmasking {
     /// internal error.
     fn masks(&self, core: &AttemptState) -> Masks {
         let holders = NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
-        // In the complete graph, all seeds are reconstructed from the same holders' shares.
+        // In the complete graph, where all nodes are peers of each other, all seeds are reconstructed from the same
+        // holders' shares.
         let shared = if core.graph.is_complete() {
             let first = self.masked.survivors.iter().next();
             first.map(|owner| self.interpolation(core, owner, &holders)).transpose()?
@@ -192,8 +195,8 @@ impl Unmasking {
         Ok(vec![(seed.mask_key(&core.ctx)?, Sign::Minus)])
     }
 
-    /// Reconstructs a dropout's escrow seed, decrypts its edges (pairwise mask secrets), and returns its masks with the
-    /// surviving peers.
+    /// Reconstructs a dropout's escrow seed, decrypts its edges (pairwise mask secrets), and returns the masks that it
+    /// shares with its surviving peers.
     fn recover_pairwise_masks(
         &self,
         core: &AttemptState,
@@ -283,6 +286,7 @@ enum SeedKind {
 enum UnmaskError {
     /// This node's shares are inconsistent with its commit.
     Node(NodeIndex, Box<Refusal>),
+    /// An internal error, for which no node is blamed.
     Failed,
 }
 

@@ -64,6 +64,7 @@ pub fn attack_in(
 ) -> Outcome {
     let aggregator = cluster.aggregator.clone();
     let vectors = cluster.vectors(6);
+    // This is attempt 1 of round 3, with vectors of six elements.
     let view = cluster.view(3, 1, 6);
     let server = Box::new(move |node, message: ServerMessage| {
         if node == VICTIM && message.kind() == kind {
@@ -174,8 +175,8 @@ pub fn run_until(cluster: &mut Cluster, kind: Kind) -> (Outcome, ServerMessage) 
     let withheld = RefCell::new(None);
     let hook = |node: NodeIndex, message: ServerMessage| {
         // A node whose grant is withheld gets no upload turn either.
-        let turn = kind == Kind::UploadGrant && message.kind() == Kind::UploadTurn;
-        if turn || message.kind() == Kind::Abort {
+        let is_withheld_turn = kind == Kind::UploadGrant && message.kind() == Kind::UploadTurn;
+        if is_withheld_turn || message.kind() == Kind::Abort {
             return Vec::new();
         }
         if message.kind() != kind {
@@ -194,6 +195,7 @@ pub fn run_until(cluster: &mut Cluster, kind: Kind) -> (Outcome, ServerMessage) 
     (outcome, withheld.into_inner().unwrap())
 }
 
+/// Asserts that `outputs` is exactly one `Send`, and returns its message.
 pub fn only_send(outputs: Vec<NodeOutput>) -> NodeMessage {
     let [NodeOutput::Send(message)] = <[NodeOutput; 1]>::try_from(outputs).unwrap() else {
         panic!("expected one message")
@@ -201,6 +203,7 @@ pub fn only_send(outputs: Vec<NodeOutput>) -> NodeMessage {
     message
 }
 
+/// Asserts that `outputs` is exactly one `Upload`, and returns it.
 pub fn only_upload(outputs: Vec<NodeOutput>) -> Upload {
     let [NodeOutput::Upload(upload)] = <[NodeOutput; 1]>::try_from(outputs).unwrap() else {
         panic!("expected an upload")

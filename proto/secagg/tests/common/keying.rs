@@ -94,7 +94,8 @@ impl Setup {
         self.nodes.remove(&NodeIndex(node)).unwrap().on_hellos(list)
     }
 
-    /// Advances all nodes until they have seen the roll and, in the sparse graph, revealed their coins.
+    /// Advances all nodes until they have received the list of all hellos and, in the sparse graph, revealed their
+    /// coins.
     pub fn deliver_hellos_to_all(&mut self) -> Vec<NodeEpochPeers> {
         let list = self.collect_hellos();
         let mut states = Vec::new();

@@ -22,7 +22,8 @@ pub fn set_of_six(list: &[u16]) -> NodeSet {
     NodeSet::from_nodes(6, list.iter().copied().map(NodeIndex))
 }
 
-/// Runs a round in which the cheating node alters its messages of one kind.
+/// Runs a round in which the cheating node alters its messages of one kind. Each node in `dies_before` drops out just
+/// before it would send a message of the kind listed for it.
 pub fn cheat_with(
     dies_before: BTreeMap<NodeIndex, Kind>,
     kind: Kind,

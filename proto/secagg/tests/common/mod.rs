@@ -22,7 +22,7 @@ use tributary_secagg::{
     ServerEpoch, ServerMessage, ServerOutput, ServerRound, Thresholds, hash,
 };
 
-/// Attempts per round in all tests.
+/// The maximum number of attempts per round in all tests.
 pub const MAX_ATTEMPTS: u16 = 4;
 
 /// Nodes and an aggregator that share an epoch.
@@ -108,6 +108,7 @@ pub fn key_agreement(
     let mut states: BTreeMap<NodeIndex, EpochSetupState> = BTreeMap::new();
     let mut log = Vec::new();
     let mut queue: VecDeque<ServerOutput> = out.into();
+    // Each iteration lets one deadline expire. The limit only turns an endless loop into a test failure.
     for _ in 0..64 {
         while let Some(output) = queue.pop_front() {
             log.push(output.clone());
@@ -191,7 +192,7 @@ impl Cluster {
         (0..self.roster.size()).map(|_| (0..length).map(|_| rng.next_u32()).collect()).collect()
     }
 
-    /// Starts an attempt at one node, and returns its state machine and its commit.
+    /// Starts an attempt at one node, and returns its state machine and its first message (the commit).
     pub fn open_node(
         &mut self,
         node: NodeIndex,
@@ -355,6 +356,7 @@ struct RoundSimulation<'a, 'b> {
 
 impl RoundSimulation<'_, '_> {
     fn run(&mut self) {
+        // Each iteration lets one deadline expire. The limit only turns an endless loop into a test failure.
         for _ in 0..16 {
             loop {
                 if let Some(event) = self.queue.pop_front() {

@@ -151,7 +151,8 @@ impl MutationScript<'_> {
 
     /// Returns the frames that replace frame `at`, each with a flag for re-signing it. The low three bits of the next
     /// script byte select the mutation: 1 or 2 corrupts the frame, 3 drops it, 4 duplicates it, 5 prepends another
-    /// frame, and 6 appends a corrupted copy. The high bit requests re-signing.
+    /// frame, and 6 appends a corrupted copy. For 1 and 2, bits 3 and 4 give the number of corrupted bytes minus one.
+    /// The high bit requests re-signing.
     fn frames<'a>(&mut self, at: usize, all: &'a [Vec<u8>]) -> Vec<(Cow<'a, [u8]>, bool)> {
         let original = &all[at];
         let op = self.byte();
@@ -338,6 +339,7 @@ fn server_in_set_up(mut changes: MutationScript<'_>) {
             let _ = machine.deadline();
         }
     }
+    // Expire enough deadlines for every remaining phase to end.
     for _ in 0..4 {
         let _ = machine.deadline();
     }
@@ -371,6 +373,7 @@ fn server_in_round(mut changes: MutationScript<'_>) {
         };
         check_server_outputs(fixture, &mut machine, outputs, resigning_nodes.is_empty());
     }
+    // Expire enough deadlines for every remaining phase to end.
     for _ in 0..8 {
         let outputs = machine.deadline();
         check_server_outputs(fixture, &mut machine, outputs, resigning_nodes.is_empty());

@@ -119,6 +119,7 @@ impl MixedCluster {
         let (mut machine, out) =
             ServerEpoch::open(&self.server, 1, NodeSet::new(self.roster.size()));
         let mut queue: VecDeque<_> = sends(out).into();
+        // Each pass ends with a deadline. The limit of 16 passes only prevents an endless loop.
         for _ in 0..16 {
             while let Some((node, message)) = queue.pop_front() {
                 for answer in self.deliver(node, &message, script) {
@@ -134,9 +135,9 @@ impl MixedCluster {
         panic!("the set-up of the epoch does not end");
     }
 
-    /// Runs round `at` of the plan with all members and checks its sum. Returns the certificate and the evicted nodes.
-    pub fn run(&mut self, at: usize, script: &Script<'_>) -> (ResultQc, NodeSet) {
-        let (view, vectors) = self.plan.clone().0[at].clone();
+    /// Runs round `round_index` of the plan with all members and checks its sum. Returns the certificate and the evicted nodes.
+    pub fn run(&mut self, round_index: usize, script: &Script<'_>) -> (ResultQc, NodeSet) {
+        let (view, vectors) = self.plan.clone().0[round_index].clone();
         let facts = self.facts.clone().unwrap();
         let bits = view.lane_bits;
         let cohort = facts.members.clone();
@@ -156,7 +157,7 @@ impl MixedCluster {
                     assert!(queue.is_empty());
                     return (quorum, evicted);
                 }
-                ServerOutput::Aborted(abort) => panic!("round {at}: {abort}"),
+                ServerOutput::Aborted(abort) => panic!("round {round_index}: {abort}"),
                 ServerOutput::Evicted { node, .. } => {
                     evicted.insert(node);
                 }
@@ -167,7 +168,7 @@ impl MixedCluster {
                 }
             }
         }
-        panic!("round {at} is stalled: {server:?} waits for {}", server.waiting_for());
+        panic!("round {round_index} is stalled: {server:?} waits for {}", server.waiting_for());
     }
 
     /// Delivers one message to a node and passes its replies to the aggregator.

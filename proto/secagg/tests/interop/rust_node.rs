@@ -10,7 +10,8 @@ use tributary_secagg::{
 
 use super::common::{EpochSetupState, MAX_ATTEMPTS, epoch_setup_step, lanes, state_of, words};
 
-/// The inputs that all honest parties share: the attempts and every node's vectors.
+/// The inputs that all honest parties share. Each entry holds one round's public parameters and every node's vector for
+/// that round.
 #[derive(Clone)]
 pub struct Plan(pub Arc<Vec<(RoundView, Vec<Vec<u32>>)>>);
 
@@ -41,6 +42,7 @@ impl Plan {
 pub struct RustNode {
     config: NodeConfig,
     plan: Plan,
+    /// The state of the key epoch setup.
     keying: Option<EpochSetupState>,
     round: Option<NodeRound>,
     /// Index of the current round in the plan.

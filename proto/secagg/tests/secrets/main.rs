@@ -37,7 +37,8 @@ use tributary_secagg::{
 /// The distinctive value of every lane (element) of the watched vectors.
 const LANE: u32 = 0xa5c3_f00d;
 
-/// Returns the in-memory bytes of four lanes with the value `LANE`, bit-inverted.
+/// Returns the in-memory bytes of four lanes with the value `LANE`. `count_unwiped` takes its patterns bit-inverted, so
+/// that it does not count copies of the patterns themselves.
 fn lane_pattern() -> [u8; 16] {
     std::array::from_fn(|at| !LANE.to_le_bytes()[at % 4])
 }
@@ -56,6 +57,7 @@ fn chain_keys(epoch: &NodeEpoch) -> Vec<[u8; 32]> {
 
 #[test]
 fn allocator_detects_unwiped_freed_memory() {
+    // The four-lane pattern occurs at 61 positions in 64 lanes.
     let vector = vec![LANE; 64];
     assert!(count_unwiped(&[lane_pattern()], || drop(vector)) > 50);
     let kept = vec![LANE; 64];
@@ -96,6 +98,7 @@ fn dropped_epoch_wipes_its_chain_keys() {
         drop((epoch, bytes, again));
     });
     assert_eq!(found, 0);
+    // Control: a copy of the secret bytes in an ordinary vector is detected.
     let exposed = cluster.epochs.remove(0);
     let patterns: Vec<_> =
         chain_keys(&exposed).iter().map(|chain_key| first_half(chain_key)).collect();
@@ -258,7 +261,8 @@ impl<T: Debug> Probe<T> {
     }
 }
 
-/// The states of epoch setup do not implement `Debug`. If one of them ever does, it must be added to the test above.
+/// The states of epoch setup do not implement `Debug`. If one of them ever does, it must be added to
+/// `nothing_that_holds_a_secret_prints_it`.
 #[test]
 fn epoch_setup_states_do_not_implement_debug() {
     assert!(!Probe::<NodeEpochHello>(PhantomData).prints());

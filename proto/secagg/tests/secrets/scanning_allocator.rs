@@ -11,7 +11,9 @@ const MAX_PATTERNS: usize = 8;
 
 thread_local! {
     static PATTERNS: Cell<[[u8; 16]; MAX_PATTERNS]> = const { Cell::new([[0; 16]; MAX_PATTERNS]) };
+    /// Number of patterns that are currently watched.
     static USED: Cell<usize> = const { Cell::new(0) };
+    /// Number of occurrences of these patterns in freed blocks.
     static FOUND: Cell<usize> = const { Cell::new(0) };
 }
 

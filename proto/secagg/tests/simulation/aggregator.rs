@@ -20,9 +20,11 @@ use super::world::{Ending, Event, Frame, Payload, Session, World, decode_node};
 pub struct Disk {
     /// The highest epoch number used so far.
     pub epoch: u32,
+    /// The result of the last completed epoch setup.
     pub facts: Option<EpochFacts>,
     /// Round in which the epoch began.
     pub epoch_round: u32,
+    /// The number of the next attempt in the current round.
     pub attempt: u16,
     pub results: CertifiedProgress,
     pub certificate: Option<Vec<u8>>,
@@ -59,7 +61,7 @@ pub struct AggregatorHost {
     pub pending_state: Option<Digest>,
 }
 
-/// Maximum number of waits for nodes to return. Each wait is longer than a reconnect takes.
+/// Maximum number of waits for nodes to reconnect. Each wait is longer than a reconnect takes.
 const MAX_WAITS: u32 = 8;
 
 /// Maximum number of epochs to try.
@@ -120,10 +122,10 @@ impl World {
             return;
         }
         if disk.attempt >= self.plan.max_attempts {
-            let last = self.aggregator.aborts.values().last().cloned();
-            let last = last.unwrap_or_else(|| "the aggregator crashed".to_owned());
+            let last_abort_reason = self.aggregator.aborts.values().last().cloned();
+            let last_abort_reason = last_abort_reason.unwrap_or_else(|| "the aggregator crashed".to_owned());
             self.ending =
-                Some(Ending::Stopped(format!("round {round} has no attempt left: {last}")));
+                Some(Ending::Stopped(format!("round {round} has no attempt left: {last_abort_reason}")));
             return;
         }
         let connected = self.connected();
@@ -171,8 +173,8 @@ impl World {
         self.aggregator.waits = 0;
         self.aggregator.begin(Session::Attempt(at), Activity::Attempt(Box::new(machine), at));
         self.log_event(format_args!("aggregator opens {at:?} with {cohort}"));
-        let last = self.aggregator.disk.certificate.clone();
-        if let Some((certificate, round)) = last.zip(at.0.checked_sub(1)) {
+        let last_certificate = self.aggregator.disk.certificate.clone();
+        if let Some((certificate, round)) = last_certificate.zip(at.0.checked_sub(1)) {
             for node in cohort.iter() {
                 let payload = Payload::CatchUp { round, certificate: certificate.clone() };
                 self.send_stored(node, payload);

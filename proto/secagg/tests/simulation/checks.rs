@@ -46,10 +46,10 @@ impl Checks {
 
     /// Records that the aggregator started an attempt.
     pub fn record_attempt(&mut self, start: &RoundStart) {
-        let at = (start.view.round, start.view.attempt);
-        let already_started = self.attempts.values().any(|known| *known == at);
-        self.require(!already_started, || format!("the aggregator opened {at:?} twice"));
-        self.attempts.insert(start.context, at);
+        let round_attempt = (start.view.round, start.view.attempt);
+        let already_started = self.attempts.values().any(|known| *known == round_attempt);
+        self.require(!already_started, || format!("the aggregator opened {round_attempt:?} twice"));
+        self.attempts.insert(start.context, round_attempt);
     }
 
     /// Records a node's input vector.
@@ -61,7 +61,7 @@ impl Checks {
     /// Checks a sum that was unmasked at a node, or at the aggregator (`None`).
     pub fn check_unmasked_sum(
         &mut self,
-        at: Option<NodeIndex>,
+        unmasking_node: Option<NodeIndex>,
         ctx: Digest,
         bits: LaneBits,
         sum: &Lanes,
@@ -84,7 +84,7 @@ impl Checks {
         }
         let expected = lanes(bits, &expected.unwrap_or_default()).reduced(bits);
         let is_correct = words(sum) == words(&expected);
-        self.require(is_correct, || format!("a wrong sum over {survivors} at {at:?}"));
+        self.require(is_correct, || format!("a wrong sum over {survivors} at {unmasking_node:?}"));
     }
 
     /// Checks a message that a node sends, whether or not it arrives. `charges` lists the attempts whose privacy budget
@@ -96,30 +96,30 @@ impl Checks {
         charges: &[RoundAttempt],
     ) {
         let ctx = message.context();
-        let frame = hash("frame", &[&message.encode()]);
+        let frame_hash = hash("frame", &[&message.encode()]);
         let name = match message {
             NodeMessage::MaskedChunk(chunk) => format!("chunk {}", chunk.index),
             other => other.kind().to_string(),
         };
-        let known = *self.sent_once.entry((node, ctx, name.clone())).or_insert(frame);
-        self.require(known == frame, || {
+        let known = *self.sent_once.entry((node, ctx, name.clone())).or_insert(frame_hash);
+        self.require(known == frame_hash, || {
             format!("node {node} sent conflicting messages under one context: {name}")
         });
         match message {
             NodeMessage::RoundCommit(_) => {
-                let Some(at) = self.attempts.get(&ctx).copied() else {
+                let Some(round_attempt) = self.attempts.get(&ctx).copied() else {
                     return self
                         .require(false, || format!("node {node} committed to an unknown context"));
                 };
-                let known = *self.context_by_attempt.entry((node, at)).or_insert(ctx);
-                self.require(known == ctx, || format!("node {node} opens two contexts for {at:?}"));
+                let known = *self.context_by_attempt.entry((node, round_attempt)).or_insert(ctx);
+                self.require(known == ctx, || format!("node {node} opens two contexts for {round_attempt:?}"));
             }
             NodeMessage::MaskedChunk(_) | NodeMessage::MaskedDone(_) => {
-                let at = self.attempts.get(&ctx).copied().unwrap_or_default();
-                self.uploads.insert((node, at));
-                let charged = charges.iter().filter(|charge| **charge == at).count();
+                let round_attempt = self.attempts.get(&ctx).copied().unwrap_or_default();
+                self.uploads.insert((node, round_attempt));
+                let charged = charges.iter().filter(|charge| **charge == round_attempt).count();
                 self.require(charged == 1, || {
-                    format!("node {node} uploads in {at:?}, durably charged {charged} times")
+                    format!("node {node} uploads in {round_attempt:?}, durably charged {charged} times")
                 });
                 let uploads = self.uploads.iter().filter(|(who, _)| *who == node).count();
                 self.require(charges.len() >= uploads, || {

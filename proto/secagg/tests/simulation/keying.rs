@@ -26,7 +26,7 @@ impl World {
 
     pub fn on_epoch_message(&mut self, node: NodeIndex, message: ServerMessage) {
         let host = self.host(node);
-        // The message belongs to a setup that has since restarted.
+        // Ignore a message from a setup that has since restarted.
         if message.context() != host.keying_context {
             return;
         }

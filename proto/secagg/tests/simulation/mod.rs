@@ -137,6 +137,7 @@ fn a_seed_gives_the_same_events_every_time() {
 fn fault_free_run_certifies_every_round() {
     let world = run(Plan::fault_free(1));
     assert_eq!(world.ending, Some(Ending::Done));
+    // Five nodes upload in each of two rounds.
     assert_eq!((world.checks.rounds(), world.checks.uploads(), world.crashes), (2, 10, 0));
     let rotated = run(Plan { rounds_per_epoch: 1, rounds: 3, ..Plan::fault_free(2) });
     assert_eq!(rotated.ending, Some(Ending::Done));
@@ -244,6 +245,7 @@ fn driver_that_restores_an_old_epoch_is_detected() {
 fn every_frame_may_be_repeated() {
     let found = violations(|seed| {
         let base_plan = Plan::fault_free(seed);
+        // Probabilities are in parts per 10,000. A resend repeats up to `overlap` frames that were already received.
         let faults =
             Faults { duplicate: 100, breaks: 150, permanent: 0, overlap: 9, ..base_plan.faults };
         Plan { faults, rounds: 4, ..base_plan }
@@ -265,6 +267,7 @@ fn a_sparse_graph_with_many_missing_nodes_blames_nobody() {
             reconnect_timeout: 20,
             ..base_plan.faults
         };
+        // Lower the minimum number of survivors to the quorum, which is 11 of the 20 nodes.
         let thresholds = Thresholds { u_min: 11, ..base_plan.thresholds };
         Plan { thresholds, faults, length: 5, max_attempts: 4, ..base_plan }
     });

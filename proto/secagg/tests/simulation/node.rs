@@ -1,5 +1,5 @@
-//! A simulated node's driver and disk. The driver is the code that runs the state machine. It persists before it sends,
-//! and recovers from its disk alone after a crash.
+//! A simulated node's driver and disk. The driver is the code that runs the state machine. The driver persists its
+//! state before it sends a message, and recovers from its disk alone after a crash.
 
 use std::sync::Arc;
 
@@ -18,6 +18,7 @@ use crate::common::{EpochSetupState, lanes, words};
 /// The durable state, which survives a crash.
 #[derive(Default)]
 pub struct Disk {
+    /// The node's current key epoch, serialised.
     pub epoch: Option<Vec<u8>>,
     /// The first key epoch that the node stored. Only `Driver::RestoresOldBackup` reads it.
     pub old_backup: Option<Vec<u8>>,
@@ -88,6 +89,7 @@ pub struct NodeHost {
     pub session: Option<Session>,
     /// Number of frames received in this session.
     pub received: u32,
+    /// The messages sent in this session, which are kept for retransmission.
     pub outbox: Vec<Vec<u8>>,
     pub rng: ChaCha20Rng,
     pub keying: Option<EpochSetupState>,
@@ -360,10 +362,10 @@ impl World {
     }
 
     pub fn restart_node(&mut self, node: NodeIndex) {
-        let old = self.plan.driver == Driver::RestoresOldBackup;
+        let restores_old_backup = self.plan.driver == Driver::RestoresOldBackup;
         let host = self.host(node);
         host.up = true;
-        let bytes = if old { &host.disk.old_backup } else { &host.disk.epoch };
+        let bytes = if restores_old_backup { &host.disk.old_backup } else { &host.disk.epoch };
         let restored =
             bytes.as_ref().map(|bytes| NodeEpoch::from_secret_bytes(host.config.roster(), bytes));
         match restored.transpose() {

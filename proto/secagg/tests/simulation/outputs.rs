@@ -39,11 +39,11 @@ impl World {
                 ServerOutput::Certified(certificate) => self.certify(&certificate),
                 ServerOutput::Aborted(abort) => {
                     self.log_event(format_args!("aggregator aborts: {abort}"));
-                    let at = match self.aggregator.activity {
-                        Activity::Attempt(_, at) => at,
+                    let round_and_attempt = match self.aggregator.activity {
+                        Activity::Attempt(_, round_and_attempt) => round_and_attempt,
                         _ => (self.aggregator.disk.results.round, self.plan.max_attempts),
                     };
-                    self.aggregator.aborts.insert(at, abort.to_string());
+                    self.aggregator.aborts.insert(round_and_attempt, abort.to_string());
                 }
                 ServerOutput::Evicted { node, why, .. } => self.checks.check_eviction(node, &why),
             }
@@ -96,8 +96,8 @@ impl World {
     }
 
     fn certify(&mut self, certificate: &ResultQc) {
-        let Activity::Attempt(_, at) = &self.aggregator.activity else { return };
-        let round = at.0;
+        let Activity::Attempt(_, round_and_attempt) = &self.aggregator.activity else { return };
+        let round = round_and_attempt.0;
         self.checks.certified(round, certificate);
         let disk = &mut self.aggregator.disk;
         disk.results = CertifiedProgress::after(round, certificate);

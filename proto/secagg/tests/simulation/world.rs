@@ -303,7 +303,7 @@ impl World {
         let Some(session) = self.aggregator.session else { return };
         let host = &self.nodes[usize::from(node.0)];
         let same_session = host.session == Some(session);
-        let (from, received_by_aggregator) = if same_session {
+        let (received_by_node, received_by_aggregator) = if same_session {
             (host.received, self.aggregator.received[usize::from(node.0)])
         } else {
             (0, 0)
@@ -325,7 +325,7 @@ impl World {
                 }
             }
         }
-        let from = from.saturating_sub(self.overlap());
+        let from = received_by_node.saturating_sub(self.overlap());
         let outbox = &self.aggregator.outbox[usize::from(node.0)];
         let frames: Vec<Frame> = outbox.iter().skip(from as usize).cloned().collect();
         for frame in frames {

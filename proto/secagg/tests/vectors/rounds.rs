@@ -150,6 +150,7 @@ fn run_case(case: &Case) -> RoundTranscript {
     let test_node = |node: u16| {
         let peers = graph.peers(NodeIndex(node));
         let bytes = encode_fresh_epoch(&roster, node, &case.coin, &peers);
+        // Node `i` skips the first `i` values of a fixed sequence, so that the nodes' vectors differ.
         let mut vector = lanes(bits, usize::from(node) + case.length as usize).reduced(bits);
         match &mut vector {
             Lanes::Narrow(words) => drop(words.drain(..usize::from(node))),
@@ -266,6 +267,7 @@ pub fn evidence() -> Vec<String> {
 /// shares reconstruct.
 fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
     let graph = tributary_secagg::Graph::new(&round.roster.thresholds, &round.coin);
+    // The dropout is node 1 in `cases()[0]`, whose coin is zero, and node 6 in `cases()[2]`.
     let lost = NodeIndex(if round.coin == Digest::ZERO { 1 } else { 6 });
     let dealer = NodeIndex(0);
     let holder = graph.peers(dealer).iter().find(|node| *node != lost).unwrap();
@@ -281,7 +283,7 @@ fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
     let ServerMessage::UploadGrant(grant) = received(holder, Kind::UploadGrant) else { panic!() };
     let encode_node = |message: NodeMessage| message.encode();
     let encode_server = |message: ServerMessage| message.encode();
-    let all: Vec<Vec<u8>> = round
+    let all_share_frames: Vec<Vec<u8>> = round
         .sent
         .values()
         .filter(|message| message.kind() == Kind::UnmaskShares)
@@ -301,8 +303,8 @@ fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
     let mut another_ready = ready.clone();
     another_ready.relay = Digest::ZERO;
     let another_ready = another_ready.signed_by(&dealer_identity);
-    let mut unsigned_ready = another_ready.clone();
-    unsigned_ready.signature[3] ^= 1;
+    let mut forged_ready = another_ready.clone();
+    forged_ready.signature[3] ^= 1;
     let mut another_grant = grant.clone();
     another_grant.granted.remove(NodeIndex(3));
     let another_grant = another_grant.signed_by(&aggregator);
@@ -326,9 +328,9 @@ fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
     let altered = altered.signed_by(&aggregator);
 
     // The aggregator tries to incriminate an honest holder by altering a share's hash in the relay afterwards.
-    let mut framing = relay.clone();
-    framing.parcels[at].self_share_hash = Digest::ZERO;
-    let framing = framing.signed_by(&aggregator);
+    let mut incriminating_relay = relay.clone();
+    incriminating_relay.parcels[at].self_share_hash = Digest::ZERO;
+    let incriminating_relay = incriminating_relay.signed_by(&aggregator);
     let NodeMessage::RoundCommit(holder_commit) = sent(holder, Kind::RoundCommit) else { panic!() };
     let mut wrong_own = shares.clone();
     let is_holder = |(node, _): &&mut (NodeIndex, _)| *node == holder;
@@ -349,13 +351,13 @@ fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
     };
     let equivocation = |first, second| Evidence::Equivocation { first, second };
     let dealing = |commit, shares| Evidence::BadDealing { commit, shares };
-    let frame = encode_node(commit.into());
+    let commit_frame = encode_node(commit.into());
     let ready = encode_node(ready.into());
     vec![
         ("two ready", equivocation(ready.clone(), encode_node(another_ready.into()))),
         ("the same ready twice", equivocation(ready.clone(), ready.clone())),
-        ("a forged ready", equivocation(ready.clone(), encode_node(unsigned_ready.into()))),
-        ("two kinds", equivocation(ready.clone(), frame.clone())),
+        ("a forged ready", equivocation(ready.clone(), encode_node(forged_ready.into()))),
+        ("two kinds", equivocation(ready.clone(), commit_frame.clone())),
         (
             "two grants",
             equivocation(encode_server(grant.into()), encode_server(another_grant.clone().into())),
@@ -377,25 +379,25 @@ fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
             "a share of a relay that was not accepted",
             bad_share(&holder_ready, &altered, &wrong_shares),
         ),
-        ("a wrong share of a framed holder", bad_share(&holder_ready, &framing, &shares)),
+        ("a wrong share of a framed holder", bad_share(&holder_ready, &incriminating_relay, &shares)),
         ("a ready of another", bad_share(&ready, &relay, &wrong_shares)),
         ("a wrong share of its own", own_share(&holder_commit, &wrong_own)),
         ("a right share of its own", own_share(&holder_commit, &shares)),
         ("another self seed", dealing(encode_node(wrong_seed.into()), threshold_shares(dealer))),
         ("another edge", dealing(encode_node(wrong_edge.into()), threshold_shares(lost))),
-        ("an honest dealer", dealing(frame.clone(), threshold_shares(dealer))),
+        ("an honest dealer", dealing(commit_frame.clone(), threshold_shares(dealer))),
         (
             "an honest lost dealer",
             dealing(encode_node(dropout_commit.into()), threshold_shares(lost)),
         ),
-        ("too few shares", dealing(frame.clone(), all[..1].to_vec())),
+        ("too few shares", dealing(commit_frame.clone(), all_share_frames[..1].to_vec())),
         (
             "an altered relay",
-            Evidence::AlteredRelay { commit: frame.clone(), relay: encode_server(altered.into()) },
+            Evidence::AlteredRelay { commit: commit_frame.clone(), relay: encode_server(altered.into()) },
         ),
         (
             "an unaltered relay",
-            Evidence::AlteredRelay { commit: frame, relay: encode_server(relay.into()) },
+            Evidence::AlteredRelay { commit: commit_frame, relay: encode_server(relay.into()) },
         ),
     ]
 }

@@ -233,6 +233,8 @@ mod tests {
         let liveness = Liveness::default();
         liveness.set_pulse(true);
         let (mut monitored, mut peer) = monitored_pair(&liveness);
+        // The peer leaves the write blocked for twice `LIMIT`, but sends a byte as a heartbeat after each sixth of
+        // `LIMIT`.
         let pulses = async {
             for byte in 0..12 {
                 peer.write_u8(byte).await.unwrap();

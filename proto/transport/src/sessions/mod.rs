@@ -3,7 +3,7 @@
 //!
 //! The service that tonic generates would copy an aggregated vector once for every node that fetches it, and keep
 //! buffers of the largest message's size until the session ends: about a megabyte per node. This implementation avoids
-//! both, and treats frames as opaque.
+//! the copies and the buffers, and treats frames as opaque.
 
 mod client;
 mod incoming;

@@ -149,7 +149,7 @@ impl From<ArrangeJob> for v1::ArrangeJobRequest {
 /// An action on a queued or finished job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JobAction {
-    /// Keep the job waiting until it is released.
+    /// Keep the job waiting until [`Self::Release`] lifts the hold.
     Hold,
     /// Let a held job be scheduled again.
     Release,

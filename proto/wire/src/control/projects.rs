@@ -35,13 +35,13 @@ impl TryFrom<v1::ChangeProjectRequest> for ProjectChange {
             all.into_iter().map(|member| Text::parse(field, member)).collect()
         };
         let (add, remove) = (members("project.add", m.add)?, members("project.remove", m.remove)?);
-        let (found, has_members) = (m.project_toml.len(), !(add.is_empty() && remove.is_empty()));
+        let (toml_bytes, has_members) = (m.project_toml.len(), !(add.is_empty() && remove.is_empty()));
         let is_named = !m.project.is_empty();
         let project = Text::parse("project.project", m.project)?;
-        match (found > 0, is_named, has_members, m.close) {
+        match (toml_bytes > 0, is_named, has_members, m.close) {
             (true, false, false, false) => {
                 let field = "project.project_toml";
-                bounded(field, m.project_toml, found, 1, MAX_STUDY_BYTES).map(Self::Create)
+                bounded(field, m.project_toml, toml_bytes, 1, MAX_STUDY_BYTES).map(Self::Create)
             }
             (false, true, true, false) => Ok(Self::Members { project, add, remove }),
             (false, true, false, true) => Ok(Self::Close(project)),

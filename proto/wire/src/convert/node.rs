@@ -142,6 +142,8 @@ impl From<Withdrawal> for v1::Withdrawal {
     }
 }
 
+/// Encodes a node's decision on a job. `source` is the agency's signed source statement, which only an acceptance
+/// carries.
 fn encode_answer(answer: JobDecision, source: Option<SignedJson>) -> Answer {
     match answer {
         JobDecision::Accepted => {

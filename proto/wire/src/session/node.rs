@@ -22,7 +22,8 @@ pub enum FromNode {
     Heartbeat,
     /// The node's budget ledger has new entries. Older software reads this as a [`FromNode::Heartbeat`].
     Ledger(LedgerMark),
-    /// The node is still computing for a round of this job. Older software reads this as a [`FromNode::Heartbeat`].
+    /// The node is still computing for a round of the job with this hash. Older software reads this as a
+    /// [`FromNode::Heartbeat`].
     Computing([u8; 32]),
     /// The policy limits that the agency publishes, as JSON keyed by dataset. Older software reads this as a
     /// [`FromNode::Heartbeat`].

@@ -274,6 +274,7 @@ mod tests {
         let data = synthetic.write(&job.agencies, DataDir::new(dir.path())).unwrap();
         let tables = data.load(&job.agencies, &job.data).unwrap();
         let baselines = run(&job, &tables, TrainerKind::Reference, &|_, _| {}).unwrap();
+        // Retraining one agency's baseline reproduces its AUC, and gives one evaluation per test table.
         let tests = [&tables.test, &tables.test];
         let best = (TrainerKind::Reference, BaselineModels::Best);
         let retrained = train(&job, &tables, &[vec![3]], &tests, best).unwrap();

@@ -65,6 +65,7 @@ mod tests {
         let labels = [1.0, -2.0, 3.0, -4.0, 9.0];
         let estimate = kaplan_meier(labels.into_iter(), 4.0);
         assert!((estimate.rate - 7.0 / 15.0).abs() < 1e-12, "{estimate:?}");
+        // Two records are still at risk at time 4, and 2 / (8/15) = 3.75.
         assert!((estimate.effective_records - 3.75).abs() < 1e-12);
         assert_eq!(kaplan_meier(labels.into_iter(), 9.0).rate, 1.0);
         assert_eq!(kaplan_meier([1.0, -2.0].into_iter(), 4.0).effective_records, 0.0);
@@ -75,9 +76,9 @@ mod tests {
         let (ends, labels) = ([2.0, 4.0], [1.0, -2.0, 3.0, -4.0, 9.0]);
         // Each interval has one event. The total time at risk is 4.5 interval lengths in the first and 2.5 in the
         // second.
-        let hazards = [-4.5_f64.ln(), -2.5_f64.ln()];
+        let log_hazards = [-4.5_f64.ln(), -2.5_f64.ln()];
         let (intervals, mut total) = (Intervals::new(&ends).unwrap(), EventLosses::default());
-        labels.iter().for_each(|label| intervals.add_loss(&hazards, *label, &mut total));
+        labels.iter().for_each(|label| intervals.add_loss(&log_hazards, *label, &mut total));
         assert!((constant_loss(&ends, &labels).unwrap() - total.nats / 5.0).abs() < 1e-12);
     }
 }

@@ -82,6 +82,7 @@ fn warning_names_an_underpredicted_rare_class() {
         table("classes = [\"rare\", \"b\", \"c\"]", "", |r| format!("{},1", names[class(r)]));
     let calibration_for =
         |row: [f32; 3]| measure_calibration(&data, &row.repeat(RECORDS as usize), Some(0.8));
+    // These are the true class frequencies. Their entropy, 0.8557, is the constant prediction's loss.
     let calibrated = calibration_for([0.05, 0.45, 0.5]);
     assert!(
         !calibrated.is_miscalibrated() && (calibrated.loss.constant - 0.8557).abs() < 3e-3,
@@ -123,6 +124,8 @@ fn a_shifted_regression_is_biased() {
         measure_calibration(&data, &predictions, Some(loss))
     };
     assert_eq!(warnings(&calibration_for(0.0, 0.5)), Vec::<String>::new());
+    // The mean label is 0.25, so the mean prediction is 0.35. The loss of 1.5 exceeds the constant prediction's loss
+    // of 1.
     let messages = warnings(&calibration_for(0.1, 1.5));
     assert!(
         messages[0].contains("mean squared error") && messages[1].contains("0.3500 predicted"),

@@ -101,9 +101,9 @@ pub enum Value {
     Category(String),
 }
 
-/// Measures the feature effects of one model, or the average over several agencies' models. Returns `None` for text,
-/// images and unlabelled data, and for a model that is too large to analyse in a few seconds or whose loss is not
-/// finite.
+/// Measures the feature effects of one model, or the average over several agencies' models. `models` holds each model's
+/// parameters. Returns `None` for text, images and unlabelled data, and for a model that is too large to analyse in a
+/// few seconds or whose loss is not finite.
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -176,7 +176,7 @@ fn measure_with(
     }))
 }
 
-/// Returns the number of rows that can be analysed in a few seconds, or `None` if that is too few.
+/// Returns the number of rows that can be analysed in a few seconds, or `None` if that is fewer than `MIN_ROWS`.
 fn affordable_rows(model: &ModelSpec, models: &[Vec<f32>], columns: usize) -> Option<usize> {
     let cost_per_row = match model {
         // A row follows a single path through each tree.

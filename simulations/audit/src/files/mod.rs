@@ -128,6 +128,7 @@ pub fn add_planted(
         let name = format!("planted.{}", task.name);
         checks.push(Check::within(name, largest, Some(MIN_PLANTED_SHIFT), Some(1.0), description));
         let mut moments = Moments::default();
+        // Measure the noise variance over repeated releases. `effort.sensitivity` is the number of repetitions.
         for round in 0..effort.sensitivity {
             moments.add(&vector(&base_file, round)?);
         }

@@ -93,11 +93,11 @@ impl LeftOut {
 /// first.
 pub(crate) fn feature(
     column: &mut Column,
-    reading: ColumnOverride,
+    column_override: ColumnOverride,
     context: Context<'_>,
     plan: &mut Plan<'_>,
 ) -> Result<FeatureSpec, LeftOut> {
-    let is_numeric = match reading {
+    let is_numeric = match column_override {
         ColumnOverride::Ignore => return Err(LeftOut::on_request("is ignored on request")),
         ColumnOverride::Category => false,
         ColumnOverride::Number => true,
@@ -106,25 +106,25 @@ pub(crate) fn feature(
         }
     };
     let identifier = identifier(column, is_numeric);
-    if reading == ColumnOverride::Automatic {
+    if column_override == ColumnOverride::Automatic {
         check_content(column, is_numeric, context.threshold)?;
         check_identifier(column, identifier, context.threshold, plan)?;
     }
     // If the user explicitly asked for the column, a leak causes only a warning.
-    let keeps_leaks = context.keeps_leaks || reading != ColumnOverride::Automatic;
+    let keeps_leaks = context.keeps_leaks || column_override != ColumnOverride::Automatic;
     check_leak(column, identifier, Context { keeps_leaks, ..context }, plan)?;
     report_missing_markers(column, is_numeric, plan);
     if is_numeric {
         let evidence = code_evidence(column, identifier, context)
-            .filter(|_| reading != ColumnOverride::Number);
+            .filter(|_| column_override != ColumnOverride::Number);
         let Some(evidence) = evidence else { return Ok(numeric(column, context, plan)) };
         report_category(column, evidence, plan);
-    } else if reading == ColumnOverride::Automatic
+    } else if column_override == ColumnOverride::Automatic
         && context.threshold.coverage(column) < MIN_COVERAGE
     {
         let reason = format!("has hardly any value that occurs in at least {}", context.threshold);
         return Err(LeftOut::new(reason, true));
-    } else if reading != ColumnOverride::Category
+    } else if column_override != ColumnOverride::Category
         && column.numbers.count > 0
         && column.values().count() > 2
     {
@@ -166,6 +166,7 @@ fn check_content(column: &Column, is_numeric: bool, threshold: Threshold) -> Res
     let is_date = |value: &&&Value| {
         matches!(Zone::default().cell_seconds(Cell::Text(value.text.as_bytes())), Number::Finite(_))
     };
+    // The column counts as dates if more than 90 % of the inspected values' rows hold a date.
     if rows(&mut inspected.iter().filter(is_date)) * 10 > rows(&mut inspected.iter()) * 9 {
         let reason = format!(
             "holds dates; convert them to numbers under [tables] of the scenario, as in columns = {{ month = {{ expr \
@@ -246,9 +247,9 @@ fn check_leak(
             // same target. Such a column is not a leak.
             let is_measurement =
                 column.is_nearly_numeric() && identifier.is_none() && !is_dense(column);
-            let is_personal = column.values().filter(|value| value.persons == 1).count() * 2
+            let most_values_have_one_person = column.values().filter(|value| value.persons == 1).count() * 2
                 > column.values().count();
-            if is_measurement || (context.threshold.counts_persons && is_personal) {
+            if is_measurement || (context.threshold.counts_persons && most_values_have_one_person) {
                 return Ok(());
             }
             Some(

@@ -44,6 +44,7 @@ impl FollowUp {
         let numbers = usable_numbers(column, keeps_sentinels, (flag, "COLUMN"), plan);
         if numbers.min < 0.0 || (numbers.min == 0.0 && self == Self::Exposure) {
             let in_range = format!("{} {comparison} 0", reference(&name));
+            // A text that states a positive limit, such as `<6` or `89+`, is usable too.
             let is_detection_limit =
                 |text: &str| parse_limit(text).is_some_and(|number| number > 0.0);
             let detection_limits: Vec<_> =

@@ -101,12 +101,12 @@ pub(crate) fn identifier(column: &Column, is_numeric: bool) -> Option<Identifier
     if rows_per_value > 1.0 {
         return None;
     }
-    let is_consecutive = numbers.count as f64 >= 0.9 * (numbers.max() - numbers.min() + 1.0);
-    let is_assigned = expected_ties(column) >= EXPECTED_TIES;
-    if is_consecutive || (is_assigned && numbers.strictly_increasing) {
+    let nearly_fills_range = numbers.count as f64 >= 0.9 * (numbers.max() - numbers.min() + 1.0);
+    let has_too_few_ties = expected_ties(column) >= EXPECTED_TIES;
+    if nearly_fills_range || (has_too_few_ties && numbers.strictly_increasing) {
         Some(Identifier::OfRows)
     } else {
-        (is_assigned || numbers.strictly_increasing).then_some(Identifier::Possible)
+        (has_too_few_ties || numbers.strictly_increasing).then_some(Identifier::Possible)
     }
 }
 

@@ -136,7 +136,8 @@ fn format_number(number: f64) -> String {
 }
 
 /// How many of the `extremes` lie beyond a gap. Distances are measured from `anchor`, a quartile on the opposite side.
-/// `extremes` are the column's lowest or highest values with their row counts, outermost first.
+/// `extremes` are the column's lowest or highest values with their row counts, outermost first. `distinct` is the
+/// number of distinct values, of which fewer than half may be sentinels.
 fn beyond_gap(
     extremes: &[(f64, u64)],
     anchor: f64,

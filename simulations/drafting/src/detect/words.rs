@@ -74,11 +74,11 @@ pub(crate) fn is_mostly_numeric(column: &Column, min_persons: u64) -> bool {
 fn has_ambiguous_limit(column: &Column) -> bool {
     let number_of = |value: &Value| value.number().or_else(|| parse_limit(&value.text));
     let numbers: Vec<f64> = column.values().filter_map(number_of).collect();
-    sorted_runs(numbers).iter().any(|(_, values)| *values > 1)
+    sorted_runs(numbers).iter().any(|(_, count)| *count > 1)
 }
 
-/// Returns the most frequent non-numeric value that prevented the detection of decimal commas, if most of the column's
-/// unparsed values are numbers with a decimal comma.
+/// Returns the most frequent word that prevented the detection of decimal commas, if most of the column's distinct
+/// words are numbers with a decimal comma.
 pub(crate) fn word_among_decimal_commas(column: &Column) -> Option<&Value> {
     let has_comma =
         |word: &&Value| number::detect_format(word.text.as_bytes()) == NumberFormat::Comma;

@@ -1,7 +1,8 @@
 //! Decides from a column's other values whether a missing-value marker is a real value.
 //!
 //! `none` means "no airbag" in one table and "missing" in another, and `NA` is either Namibia or R's missing value. The
-//! decision is made once, when a column's values are listed. A listed value then counts as a value everywhere.
+//! decision is made once, when a column's list of categories is drafted. A marker in that list is then read as a
+//! category, not as missing.
 
 use tributary_value::matching::is_missing;
 

@@ -138,6 +138,7 @@ fn categorical_column_with_only_rare_values_is_left_out_even_if_requested() {
 fn unordered_numeric_codes_are_read_as_a_category() {
     let text = table("department,age,zip,y", 6000, |_, random| {
         let (department, age) = (random.between(0, 199), random.between(20, 89));
+        // The modular arithmetic gives each department a pseudorandom risk that is unrelated to the order of the codes.
         let risk =
             0.5 * (department * department * 7919 % 101) as f64 / 100.0 + 0.4 * f64::from(age > 60);
         format!(
@@ -168,6 +169,7 @@ fn unordered_numeric_codes_are_read_as_a_category() {
 #[test]
 fn identifiers_are_distinguished_from_unique_measurements() {
     let text = table("PatientID,serial,ticket,amount_paid,y", 2000, |row, random| {
+        // 733 and 119 are coprime to 2000, so each multiplication permutes the row numbers.
         let shuffled = row * 733 % 2000;
         let paid = random.between(0, 1 << 40);
         format!(
@@ -232,7 +234,9 @@ fn target_leakage_is_reported() {
         forced_category.feature("code").is_some()
             && forced_category.decision(Topic::Leak, "code").warning
     );
+    // The classes form separate clusters in `petal`, as they may in a legitimate feature, so it is kept with a warning.
     assert!(drafted.feature("petal").is_some() && drafted.decision(Topic::Leak, "petal").warning);
+    // `log` and `pounds` are the target in another form, whereas `near` is only correlated with it.
     let text = table("log,pounds,near,y", 300, |_, random| {
         let y = (3.0 + random.normal()).exp();
         format!("{:.3},{:.1},{:.3},{y:.3}", y.ln(), 2.2 * y, y + 3.0 * random.normal())

@@ -239,6 +239,7 @@ fn decisions_report_the_classes_and_merged_sites_and_survey_codes() {
     });
     let drafted = run_new(&rows, "--site site");
     assert!(drafted.printed.contains("\"unknown\", \"yes\""));
+    // The table has four large sites and ten sites with one row each.
     assert!(
         drafted.decision(Topic::Rows, "site").text.contains("14 values, which become 4 agencies")
     );

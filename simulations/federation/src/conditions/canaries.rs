@@ -56,7 +56,7 @@ pub struct Exposure {
     pub repeats: usize,
     /// Mean exposure, in bits.
     pub mean: f64,
-    /// Highest exposure of any canary. At most 8 bits can be measured.
+    /// Highest exposure of any canary. At most `log2(REFERENCE_SECRETS + 1)`, or 8 bits, can be measured.
     pub most: f64,
 }
 
@@ -85,7 +85,7 @@ impl Canaries {
                 "canaries.repeats: each entry must be at most {max_records}, the job's limit on records per person"
             ));
         }
-        let rows = self.repeats.iter().try_fold(0usize, |all, one| all.checked_add(*one));
+        let rows = self.repeats.iter().try_fold(0usize, |total, repeat_count| total.checked_add(*repeat_count));
         let rows = rows.and_then(|rows| rows.checked_mul(self.count));
         match rows {
             Some(1..=MAX_PLANTED_ROWS) if !self.repeats.contains(&0) => Ok(()),

@@ -77,13 +77,13 @@ impl Defence {
         (0..length).map(robust_sum).collect()
     }
 
-    /// With norm bounding, clips a vector to the norm `clamp`, which is the agency-level clip norm in integer units.
-    pub fn bound_norm(&self, clamp: i64, vector: &mut [i64]) {
+    /// With norm bounding, clips a vector to the norm `max_norm`, which is the agency-level clip norm in integer units.
+    pub fn bound_norm(&self, max_norm: i64, vector: &mut [i64]) {
         if *self != (Self::BoundedNorm {}) {
             return;
         }
         let norm = vector.iter().map(|value| (*value as f64).powi(2)).sum::<f64>().sqrt();
-        let factor = clamp as f64 / norm;
+        let factor = max_norm as f64 / norm;
         if factor < 1.0 {
             // Truncate towards zero, so that rounding cannot increase the norm.
             vector.iter_mut().for_each(|value| *value = (*value as f64 * factor) as i64);
@@ -187,6 +187,7 @@ mod tests {
         assert_eq!(median(5).combine(&sums, &members), [200, -40]);
         let trimmed = read("kind = \"trimmed-mean-of-groups\"\ngroups = 5\ntrim = 0.2");
         // After trimming, the group means are 10, 10 and 11 in the first coordinate, and -2, -2 and -1 in the second.
+        // Their averages are multiplied by the 20 agencies.
         assert_eq!(trimmed.combine(&sums, &members), [207, -33]);
         let undefended_sum: i64 = sums.iter().map(|sum| sum[0]).sum();
         assert!(undefended_sum > 1_000_000);

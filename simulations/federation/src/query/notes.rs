@@ -24,7 +24,7 @@ struct CellCounts {
 }
 
 impl CellCounts {
-    /// Counts a column's cells at all agencies. They are parsed as dates if `are_dates` is set, and otherwise as
+    /// Counts a column's cells at all agencies. The cells are parsed as dates if `are_dates` is set, and otherwise as
     /// numbers.
     fn count(tables: &Tables, column: &str, are_dates: bool) -> Result<Self, DataError> {
         let (mut cells, mut row, mut scratch) = (Self::default(), Row::default(), Vec::new());

@@ -144,6 +144,7 @@ struct TrialFederation {
     server: ServerConfig,
     parties: Vec<Party<TestVector>>,
     view: RoundView,
+    /// The cohort's size. The nodes with the lowest indices form the cohort.
     cohort: u16,
     limits: Limits,
     /// The nodes chosen to drop out.
@@ -373,6 +374,7 @@ mod tests {
 
     #[test]
     fn dropouts_after_the_upload_grant_are_excluded_from_the_sum() {
+        // `settings` sets a dropout fraction of 0.2, which gives 2 dropouts among 10 nodes and 1 among 9.
         let result = trial(&settings(10));
         assert_eq!((result.vanished, result.survivors, result.certified), (2, 8, 8));
         assert!(result.exact);

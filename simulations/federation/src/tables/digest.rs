@@ -24,7 +24,8 @@ pub fn digest_files(paths: impl IntoIterator<Item = PathBuf>) -> Result<String, 
     Ok(hex::encode(tributary_secagg::hash("tributary/utility/tables/v1", &digests).0))
 }
 
-/// Returns a file's contents or, for a folder of Parquet files, their concatenated hashes.
+/// Returns a file's contents or, for a folder of Parquet files, the concatenated hashes of each file's name and
+/// contents.
 pub fn contents(path: &Path) -> Result<Vec<u8>, SimulationError> {
     if path.is_file() {
         return fs::read(path).map_err(SimulationError::io(path));

@@ -58,6 +58,7 @@ pub(super) struct LabelledTable<'a> {
     table: MappedTable<'a>,
     exposure: Option<&'a str>,
     extras: RetainedColumns<'a>,
+    /// Whether the model's input is text instead of numeric or categorical features.
     reads_text: bool,
     /// The label's index among the selected columns.
     label: Option<usize>,

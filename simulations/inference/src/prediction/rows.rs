@@ -1,4 +1,5 @@
-//! Reads a table for prediction. Its rows need no label, and its format defaults to that of the model's run.
+//! Reads a table for prediction. Its rows need no label, and its format defaults to that of the tables on which the
+//! simulation trained the model.
 
 use std::path::Path;
 
@@ -24,8 +25,8 @@ pub(super) struct Rows {
 pub(super) fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
     let canonical = |path: &Path| path.canonicalize().ok();
     let canonical_paths = canonical(table).zip(canonical(&folder.join("data")));
-    let is_copy = canonical_paths.is_some_and(|(table, data)| table.starts_with(data));
-    let run = Summary::read(&folder.join(summary::FILE)).ok().filter(|_| !is_copy);
+    let is_written_by_run = canonical_paths.is_some_and(|(table, data)| table.starts_with(data));
+    let run = Summary::read(&folder.join(summary::FILE)).ok().filter(|_| !is_written_by_run);
     run.and_then(|run| run.tables).unwrap_or_default()
 }
 
@@ -53,7 +54,7 @@ pub(super) fn load_any(
 
 /// Reads a table in the same way as a run's test table, but keeps every row.
 fn load(
-    (path, extras): (&Path, RetainedColumns<'_>),
+    (path, retained_columns): (&Path, RetainedColumns<'_>),
     format: &TableFormat,
     spec: &DataSpec,
     assets: &Assets,
@@ -75,7 +76,7 @@ fn load(
             |names: &Vec<String>| names.iter().any(|name| column_key(name) == column_key(column));
         names.as_ref().is_none_or(has)
     };
-    let mut table = LabelledTable::new(table, &spec, exposure.filter(column_exists), extras);
+    let mut table = LabelledTable::new(table, &spec, exposure.filter(column_exists), retained_columns);
     let data = Dataset::read_table(&mut table, &spec, assets).map_err(explain)?;
     let observed = table.into_observations();
     let dropped_rows = observed.rows.saturating_sub(data.len() + observed.without_text.len());

@@ -14,8 +14,8 @@ use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
 use super::curve::CurveSchedule;
 use super::model_evaluator::{ModelEvaluator, has_base};
 
-/// The maximum number of queued states, and the maximum total number of parameters in them. States that do not fit are
-/// evaluated later, during the replay.
+/// The maximum number of queued model states, and the maximum total number of parameters in them. States that do not
+/// fit are evaluated later, during the replay.
 const QUEUE_LIMITS: (u64, u64) = (32, 1 << 25);
 
 /// A thread that evaluates submitted states.

@@ -59,6 +59,7 @@ pub fn render(summary: &Summary) -> String {
             let tip = format!("{agency}, {rounds}: {words}");
             svg.rect(class, (left, y + 1.5), (width, row_height - 3.0), 1.5, &tip);
         }
+        // Label a row only if it is tall enough for a line of text.
         if row_height >= 11.0 {
             svg.text("strong", (PLOT_LEFT - 12.0, y + row_height / 2.0 + 4.5), "end", agency);
             let count = format!("{} of {}", summary.rounds_survived(agency), summary.rounds);
@@ -78,7 +79,7 @@ pub fn render(summary: &Summary) -> String {
     svg.finish("chart", "strip", "Agencies in each round's sum", &description)
 }
 
-/// Returns an agency's presence by round, with equal consecutive rounds merged.
+/// Returns an agency's presence by round, merging consecutive rounds with the same presence into one span.
 pub fn presence_spans(summary: &Summary, agency: &str) -> Vec<PresenceSpan> {
     let mut out: Vec<PresenceSpan> = Vec::new();
     for (round, survivors) in summary.survivors.iter().enumerate() {

@@ -41,7 +41,7 @@ pub fn figures(summary: &Summary) -> Markup {
     let figure =
         |value: String, text: String| html! { div.figure { b { (value) } span { (text) } } };
     let dropout_count: usize = summary.dropped.values().map(Vec::len).sum();
-    let incidents = match dropout_count {
+    let rounds_caption = match dropout_count {
         0 => "secure rounds, no dropouts".to_owned(),
         1 => "secure rounds; one agency dropped out once, and the round continued".to_owned(),
         n => format!("secure rounds; agencies dropped out {n} times, and the rounds continued"),
@@ -65,7 +65,7 @@ pub fn figures(summary: &Summary) -> Markup {
                 ),
                 None => figure("no \u{3b5}".into(), "secure aggregation only, no noise".into()),
             })
-            (figure(summary.rounds.to_string(), incidents))
+            (figure(summary.rounds.to_string(), rounds_caption))
         }
     }
 }
@@ -257,21 +257,21 @@ fn incidents(summary: &Summary, job_log: &JobLog) -> Vec<(u32, String)> {
 
 /// Renders a table with one row per agency.
 pub fn agencies(summary: &Summary) -> Markup {
-    let silos = summary.silo_quality();
-    let (has_models, has_silos) = (!summary.silo_models.is_empty(), !silos.is_empty());
+    let single_agency_quality = summary.silo_quality();
+    let (has_models, has_baselines) = (!summary.silo_models.is_empty(), !single_agency_quality.is_empty());
     let alone = format!("single-agency test {}", summary.metric_name());
     let columns = [
         (Text("agency"), true),
         (Number("declared records"), true),
         // Each pair's second element is whether the column is shown. The next three columns are omitted if there are no
         // single-agency baselines.
-        (Text("best local model"), has_models && has_silos),
-        (Number(&alone), has_silos),
-        (Number("gain from federation"), has_silos),
+        (Text("best local model"), has_models && has_baselines),
+        (Number(&alone), has_baselines),
+        (Number("gain from federation"), has_baselines),
         (Number("rounds contributed"), true),
     ];
     let row = |agency: &String| {
-        let alone = silos.get(agency).copied();
+        let alone = single_agency_quality.get(agency).copied();
         let model = summary.silo_models.get(agency).map_or("", |models| models.best.as_str());
         let cells = [
             agency.clone(),

@@ -93,7 +93,7 @@ fn losses(summary: &Summary) -> String {
 pub fn result(summary: &Summary) -> String {
     let [better, worse] =
         if summary.less_is_better() { ["below", "above"] } else { ["above", "below"] };
-    let lower = if summary.less_is_better() { "higher" } else { "lower" };
+    let worse_comparative = if summary.less_is_better() { "higher" } else { "lower" };
     let is_loss_no_worse =
         summary.pooled_test_log_loss.is_some_and(|pooled| !has_higher_loss(summary, pooled));
     let to_pooled = match summary
@@ -110,7 +110,7 @@ pub fn result(summary: &Summary) -> String {
         }
         Some(_) => {
             format!(
-                ": by this metric alone no {lower} than a model trained on pooled data without privacy"
+                ": by this metric alone no {worse_comparative} than a model trained on pooled data without privacy"
             )
         }
     };
@@ -166,6 +166,7 @@ mod tests {
 
     #[test]
     fn headline_and_result_reflect_the_metrics() {
+        // The AUC is 0.74 for the federated model, 0.75 for the pooled one and 0.71 for the best single agency.
         let good = example();
         assert!(headline(&good).contains("together. It beats every single-agency model"));
         assert!(result(&good).contains("0.010 below") && result(&good).contains("0.030 above"));
@@ -202,6 +203,7 @@ mod tests {
 
     #[test]
     fn favourable_comparison_requires_both_loss_and_auc() {
+        // The federated model has an AUC of 0.74 and a log loss of 0.5.
         let with_pooled = |loss| {
             result(&Summary {
                 pooled_test_auc: Some(0.74),

@@ -166,11 +166,11 @@ impl WrittenFiles {
             text => text.map_err(SimulationError::io(&self.list))?,
         };
         // The list is untrusted, so ignore paths that lead outside the results folder.
-        let is_below = |name: &str| {
+        let is_inside_root = |name: &str| {
             Path::new(name).components().all(|part| matches!(part, Component::Normal(_)))
         };
         let lines = text.lines().filter_map(|line| line.split_once("  "));
-        let lines = lines.filter(|(_, name)| is_below(name));
+        let lines = lines.filter(|(_, name)| is_inside_root(name));
         Ok(lines.map(|(hash, name)| (name.to_owned(), hash.to_owned())).collect())
     }
 }
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_replace_those_of_the_same_command_and_no_others() {
+    fn tables_replace_generated_files_but_not_files_that_the_user_modified() {
         let dir = tempfile::tempdir().unwrap();
         let written = WrittenFiles::open("utility", dir.path()).unwrap();
         let put = |text: &str| {
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn results_of_version_0_1_0_are_known_without_a_list() {
+    fn results_of_version_0_1_0_are_recognised_without_a_list_of_written_files() {
         let dir = tempfile::tempdir().unwrap();
         let results = || {
             WrittenFiles::open_for_results("utility", dir.path(), &["utility.json", "utility.md"])

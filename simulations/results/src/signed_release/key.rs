@@ -41,9 +41,9 @@ pub fn check(
     };
     let text = match files.get(SIGNED_KEY) {
         Some(text) => text,
-        // If the aggregator's key is available, the release key must be certified. Otherwise an attacker could re-sign
-        // the release with another key and hide facts that cannot be checked against the job's evidence, such as a
-        // dataset withdrawal after the evidence was exported.
+        // If the aggregator's key is available, the release key must be certified. Without this requirement, an
+        // attacker could re-sign the release with another key and hide facts that cannot be checked against the job's
+        // evidence, such as a dataset withdrawal after the evidence was exported.
         None if given.is_some() || known.is_some() => {
             return Err(refuse("missing: the key that signed this release is not certified"));
         }
@@ -54,11 +54,11 @@ pub fn check(
     if files.get(KEY).is_none_or(|pem| *pem != signed.key.as_bytes()) {
         return Err(refuse(&format!("certifies a key other than {KEY}")));
     }
-    let stated = signed.aggregator.as_deref().map(VerifyingKey::from_hex).transpose();
-    let stated = stated.map_err(|e| refuse(&format!("the aggregator's key: {e}")))?;
+    let key_in_file = signed.aggregator.as_deref().map(VerifyingKey::from_hex).transpose();
+    let key_in_file = key_in_file.map_err(|e| refuse(&format!("the aggregator's key: {e}")))?;
     let given = given.map(|text| text.trim().to_ascii_lowercase());
     let given_key = given.as_deref().and_then(|text| VerifyingKey::from_hex(text).ok());
-    let Some(key) = given_key.or(known).or(stated) else {
+    let Some(key) = given_key.or(known).or(key_in_file) else {
         let problem = "cannot be verified with a fingerprint alone: give the aggregator's whole key, or --evidence";
         return if given.is_some() { Err(refuse(problem)) } else { Ok(manual_check_advice()) };
     };

@@ -54,10 +54,10 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     let checked = provenance::check(&files, &provenance::verify_release);
     verdict.findings.extend(checked.findings.iter().map(Finding::to_string));
     // The signature file is not one of the signed files.
-    let count = files.len().saturating_sub(1);
+    let signed_file_count = files.len().saturating_sub(1);
     verdict.record_check(
         "files",
-        format!("{count}, all unchanged since signing and from the same job"),
+        format!("{signed_file_count}, all unchanged since signing and from the same job"),
     );
     if let Some(at) = &checked.released_at {
         let text =
@@ -73,8 +73,8 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     files.remove(MODEL);
     let stated =
         files.get(card::FILE).and_then(|text| serde_json::from_slice::<ModelCard>(text).ok());
-    if let Some(found) = stated.and_then(|card| card.fairness) {
-        verdict.record_check("groups", found.summary_line());
+    if let Some(fairness) = stated.and_then(|card| card.fairness) {
+        verdict.record_check("groups", fairness.summary_line());
     }
     let aggregator = match &checked.lineage {
         Some(stated) => proof::check(request, stated, &mut verdict)?,

@@ -54,6 +54,7 @@ pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
     check_number("layer_norm_eps", kind.epsilon())?;
     match kind {
         EncoderKind::Roberta => {
+            // RoBERTa gives a text's first token the position `pad_token_id + 1`, and skips the lower positions.
             check_number("pad_token_id", f64::from(kind.skipped_positions()) - 1.0)?;
             check_number("type_vocab_size", f64::from(kind.token_types()))
         }

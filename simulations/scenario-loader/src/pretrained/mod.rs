@@ -159,7 +159,7 @@ fn complete(
     let mode = job.get("privacy").and_then(|privacy| privacy.get("mode")?.as_str());
     let is_private = mode.is_some_and(|mode| mode != "none");
     let text = job.get("data").and_then(|data| data.get("text"));
-    let are_pairs = text.is_some_and(|text| text.get("pair").is_some());
+    let has_text_pairs = text.is_some_and(|text| text.get("pair").is_some());
     let section =
         job.get_mut("model").and_then(Value::as_table_mut).ok_or("must be in a [model] section")?;
     let is_pinned = section.contains_key("resolved");
@@ -172,10 +172,10 @@ fn complete(
             description
         }
         Some(kind) => {
-            if are_pairs {
+            if has_text_pairs {
                 section.entry("pairs").or_insert(true.into());
             }
-            encoder::set_default_adapters(section, is_private && !are_pairs);
+            encoder::set_default_adapters(section, is_private && !has_text_pairs);
             encoder::complete_encoder(section, model, (kind, &config), name)?
         }
         None => complete_decoder(section, model, (&config, name), is_private)?,
@@ -206,6 +206,7 @@ fn complete(
         text.remove("chat");
     }
     chat::apply(text, &model.folder)?;
+    // A base model has an alphabet if its tokens are single characters, such as amino acids.
     if base.as_ref().is_some_and(|base| base.alphabet.is_some()) {
         text.entry("tokenizer").or_insert(transformers::alphabet(&model.folder)?.0.into());
         choose_optimiser(job);

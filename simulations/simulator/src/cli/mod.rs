@@ -619,15 +619,15 @@ mod tests {
         let line = ["simulate", "privacy", "verify", "s.json"];
         let Command::Privacy(args) = Cli::try_parse_from(line).unwrap().command else { panic!() };
         assert!(matches!(args.action, Some(PrivacyAction::Verify { .. })));
-        for wrong in [
+        for invalid in [
             &["--job", "j", "--epsilon", "1"][..],
             &["--job", "j", "verify", "s.json"],
             &["--declared", "1"],
             &["--min-survivors", "3"],
             &["verify"],
         ] {
-            let line = ["simulate", "privacy"].iter().chain(wrong);
-            assert!(Cli::try_parse_from(line).is_err(), "{wrong:?}");
+            let line = ["simulate", "privacy"].iter().chain(invalid);
+            assert!(Cli::try_parse_from(line).is_err(), "{invalid:?}");
         }
         assert!(Cli::try_parse_from(["simulate", "run", "s.toml"]).is_err(), "--out is needed");
         let progress_format = |form: &[&str]| {
@@ -656,11 +656,11 @@ mod tests {
         assert!(Cli::try_parse_from(["simulate", "audit", "--quick", "--thorough"]).is_err());
         let verify =
             |rest: &[&str]| Cli::try_parse_from([&["simulate", "verify"][..], rest].concat());
-        for right in [&["--run", "r"][..], &["r"], &["r", "--evidence", "e"]] {
-            assert!(verify(right).is_ok(), "{right:?}");
+        for valid in [&["--run", "r"][..], &["r"], &["r", "--evidence", "e"]] {
+            assert!(verify(valid).is_ok(), "{valid:?}");
         }
-        for wrong in [&["r", "--run", "r"][..], &["--run", "r", "--evidence", "e"], &[]] {
-            assert!(verify(wrong).is_err(), "{wrong:?}");
+        for invalid in [&["r", "--run", "r"][..], &["--run", "r", "--evidence", "e"], &[]] {
+            assert!(verify(invalid).is_err(), "{invalid:?}");
         }
         let line = ["simulate", "predict", "t.csv", "--model", "m", "--out", "o.npy", "--inputs"];
         let Command::Predict(args) = Cli::try_parse_from(line).unwrap().command else { panic!() };
@@ -674,15 +674,15 @@ mod tests {
             Cli::try_parse_from([&["simulate", command, "s.toml", "--out", "o"][..], rest].concat())
         };
         let kubernetes = ["--kubernetes", "k", "--image", "i", "--claim", "c", "--mount", "/"];
-        for right in
+        for valid in
             [&["--task", "0/2"][..], &["--slurm", "--tasks", "9", "--sbatch", "--x"], &kubernetes]
         {
             assert!(
-                sweep("sweep", right).is_ok() && sweep("experiment", right).is_ok(),
-                "{right:?}"
+                sweep("sweep", valid).is_ok() && sweep("experiment", valid).is_ok(),
+                "{valid:?}"
             );
         }
-        for wrong in [
+        for invalid in [
             &["--task", "2/2"][..],
             &["--tasks", "9"],
             &["--slurm", "--task", "0/2"],
@@ -693,11 +693,11 @@ mod tests {
             &[&kubernetes[..], &["--time", "1:00"]].concat(),
             &[&kubernetes[..], &["--dry-run"]].concat(),
         ] {
-            assert!(sweep("sweep", wrong).is_err(), "{wrong:?}");
+            assert!(sweep("sweep", invalid).is_err(), "{invalid:?}");
         }
         assert!(Cli::try_parse_from(["simulate", "audit", "--mutant", "half-sigma"]).is_ok());
-        for wrong in ["1.5", "-1", "many", "1e10"] {
-            assert!(whole(wrong).is_err(), "{wrong}");
+        for invalid in ["1.5", "-1", "many", "1e10"] {
+            assert!(whole(invalid).is_err(), "{invalid}");
         }
     }
 }

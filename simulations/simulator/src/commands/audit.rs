@@ -36,8 +36,8 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
         spinner.set_message(format!("{step}: {done} of {total}"));
     };
     let mut report = run(&subject, mechanism, effort, args.seed, &mut progress)?;
-    let built_in = args.job.is_none() && args.scenario.is_none();
-    if built_in && args.mutant.is_none() && !subject.is_compact() {
+    let is_built_in_job = args.job.is_none() && args.scenario.is_none();
+    if is_built_in_job && args.mutant.is_none() && !subject.is_compact() {
         add_compact(
             &mut report,
             &subject,
@@ -47,7 +47,7 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
             &mut progress,
         )?;
     }
-    if built_in {
+    if is_built_in_job {
         let pipeline: &mut dyn FilePipeline = match &mut mutant {
             Some(mutant) => mutant,
             None => &mut pipeline,
@@ -57,7 +57,7 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
     }
     // The mutants (deliberately broken pipelines) do not affect analyses, so the planted checks of analyses are skipped
     // when a mutant is audited.
-    if built_in && args.mutant.is_none() {
+    if is_built_in_job && args.mutant.is_none() {
         add_planted_analyses(&mut report, &mut progress)?;
     }
     spinner.finish_and_clear();

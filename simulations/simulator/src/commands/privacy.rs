@@ -35,8 +35,8 @@ fn job_cost(path: &Path, args: &PrivacyArgs) -> Result<()> {
             "note: assuming {ASSUMED_RECORDS} records at each agency; pass the declared counts with --declared"
         );
     }
-    let chosen = job.resolve_defaults(&declared).filter(|_| !args.json);
-    chosen.iter().for_each(|chosen| eprintln!("note: {chosen}"));
+    let defaults_note = job.resolve_defaults(&declared).filter(|_| !args.json);
+    defaults_note.iter().for_each(|defaults_note| eprintln!("note: {defaults_note}"));
     let report =
         PlanReport::new(&job, &declared).with_context(|| format!("job {}", path.display()))?;
     print(&report, args.json)

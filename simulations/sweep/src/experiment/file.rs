@@ -140,6 +140,7 @@ impl Sweep {
         let source = sources.source_for(scenario, &parsed)?;
         // A scenario may override the agencies, and the secure aggregation thresholds depend on their number.
         let mut job = JobSpec { agencies: parsed.job.agencies, ..cell.job.clone() };
+        // Use the scenario's thresholds unless the cell varies the secure aggregation settings.
         if job.secure_aggregation == self.job.secure_aggregation {
             job.secure_aggregation = parsed.job.secure_aggregation;
         }
@@ -247,7 +248,7 @@ mod tests {
         // Cells with four and five agencies share tables, but a different `synthetic.spread` needs separate ones.
         assert!(Arc::ptr_eq(&found[0].source, &found[2].source));
         assert!(!Arc::ptr_eq(&found[0].source, &found[1].source));
-        // A fault after the last round is ignored.
+        // The toy scenario has a fault from round 8, which the cell with three rounds ignores.
         assert_eq!(cells("seeds = 1\n[[vary]]\nrounds = [3, 40]").unwrap().len(), 2);
     }
 
@@ -274,6 +275,8 @@ mod tests {
         write("s.toml", &format!("job = \"toy-job.toml\"\nseeds = 1\n{partition}\n"));
         let cells = Sweep::load(&dir.path().join("s.toml")).unwrap().cells(None, false).unwrap();
         let data = cells[0].source.data(&dir.path().join("out")).unwrap();
+        // A row's position is its person's pseudo-random number between 0 and 1, which decides the baselines'
+        // validation split.
         let mut positions = data.person_positions("north").unwrap().unwrap();
         let rows = positions.len();
         positions.sort_by(f64::total_cmp);

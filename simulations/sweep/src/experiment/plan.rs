@@ -257,7 +257,8 @@ mod tests {
     use super::*;
     use crate::experiment::results::Row;
 
-    /// Baselines use the tables of the first combination.
+    /// Baselines use the data tables of the first combination of settings, so their label shows the first
+    /// `partition.alpha` of the list.
     #[test]
     fn baseline_label_names_the_partition_settings() {
         let job = JobSpec::from_toml(include_str!("../../../scenarios/toy-job.toml")).unwrap();

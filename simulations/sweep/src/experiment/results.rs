@@ -103,8 +103,8 @@ pub struct Run {
     /// The values of the varied settings, except mode and epsilon.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, String>,
-    /// Like `settings`, but including the values that are constant within the run's `[[vary]]` entry. Other entries may
-    /// set these differently, or not at all.
+    /// Like `settings`, but including the values that are constant within the run's `[[vary]]` entry. Other `[[vary]]`
+    /// entries may set these values differently, or not at all.
     #[serde(skip)]
     pub given: BTreeMap<String, String>,
 }
@@ -185,7 +185,7 @@ impl Row {
         *self.figures.get(name)?
     }
 
-    /// Returns a short label. For a baseline it includes the data settings, if those vary.
+    /// Returns a short label. The label of a baseline includes any varied data settings.
     pub fn label(&self) -> String {
         self.label_with("single agency")
     }

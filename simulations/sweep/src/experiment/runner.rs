@@ -57,9 +57,9 @@ impl<'a> Runner<'a> {
         let (SweepCell { cell, conditions, .. }, sweep) = (sweep_cell, &self.sweep.name);
         let name = match (cell.method, cell.passes, self.sweep.experiment.comparisons) {
             (TrainingMethod::Federated, ..) => cell.name.clone(),
-            (what, Some(passes), _) => format!("{sweep} {what:?} {passes:?}"),
+            (method, Some(passes), _) => format!("{sweep} {method:?} {passes:?}"),
             (_, None, BaselineModels::SameNetwork) => sweep.clone(),
-            (what, None, baseline_models) => format!("{sweep} {what:?} {baseline_models:?}"),
+            (method, None, baseline_models) => format!("{sweep} {method:?} {baseline_models:?}"),
         };
         let tables = sweep_cell.source.digest(self.written.root())?;
         let mut parts = vec![tables.as_str(), &name, self.trainer.name(), result_key::KEY_VERSION];
@@ -83,8 +83,8 @@ impl<'a> Runner<'a> {
             DEFAULT_CURVE_POINTS
         };
         let points = experiment.curve.unwrap_or(DEFAULT_CURVE_POINTS);
-        let has_other_curve = cell.method == TrainingMethod::Federated && points != legacy_points;
-        let curve = has_other_curve.then(|| format!("curve {points}"));
+        let differs_from_legacy_curve = cell.method == TrainingMethod::Federated && points != legacy_points;
+        let curve = differs_from_legacy_curve.then(|| format!("curve {points}"));
         // With the `sites` setting, personalised models are evaluated on each agency's own test table instead of the
         // common one. With numeric predictions, the cached run does not show which tables were used, so
         // `matches_sites_setting` cannot detect the change.
@@ -115,8 +115,8 @@ impl<'a> Runner<'a> {
         has_sites == expects_sites
     }
 
-    /// Calls `train` for each cell without a cached result, `jobs` at a time. The first of the `listeners` receives
-    /// status lines, and the second the number of completed cells.
+    /// Calls `train` for each cell without a cached result, with up to `jobs` cells in parallel. The first of the
+    /// `listeners` receives status lines, and the second the number of completed cells.
     pub fn run(
         &self,
         cells: &[&SweepCell],
@@ -282,8 +282,8 @@ impl<'a> Runner<'a> {
         (run.epsilon, run.rounds, run.momentum) =
             (trained.epsilon, training.rounds, training.momentum);
         (run.sampling_rate, run.clip_norm) = (privacy.sampling_rate, privacy.clip_norm);
-        let last = training.final_learning_rate.unwrap_or(training.learning_rate);
-        run.learning_rate = (training.learning_rate, last);
+        let final_learning_rate = training.final_learning_rate.unwrap_or(training.learning_rate);
+        run.learning_rate = (training.learning_rate, final_learning_rate);
         run.round_millis = Some(RoundMillis::from_durations(trained.round_millis.clone()).median);
         Ok(trained)
     }

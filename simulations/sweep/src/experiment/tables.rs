@@ -63,6 +63,8 @@ impl<'a> Sources<'a> {
         let is_poisoned = parsed.conditions.attacks.iter().any(Attack::changes_records);
         let is_derived = is_poisoned || scenario.contains_key("partition");
         NON_DATA_SECTIONS.iter().for_each(|part| drop(scenario.remove(*part)));
+        // Use a fixed seed for tables that are neither partitioned nor poisoned, so that cells with different seeds
+        // share them.
         if !is_derived {
             scenario.insert("seed".to_owned(), Value::Integer(0));
         }

@@ -34,12 +34,14 @@ fn figures_are_derived_from_tributary_output() {
     let file = summarise_output(TRIBUTARY_OUTPUT, "", false);
     assert_eq!(file["mask_ns_per_parameter_u16"], 0.17);
     assert_eq!(file["mask_ns_per_parameter_u32"], 0.36);
+    // A key such as `10x1e7` means 10 nodes and a vector of 1e7 parameters.
     assert_eq!(file["round_seconds"], json!({"10x1e7": 1.25, "100x1": 0.2}));
     assert_eq!(file["peak_rss_over_model"], json!({"10x1e7": 2.5}));
     assert_eq!(file["node_peak_rss_over_model"], json!({"10x1e7": 1.5}));
     assert_eq!(file["bytes_up_per_parameter"], json!({"10x1e7": 3.26}));
     assert_eq!(file["overhead_seconds_100_nodes"], 0.2);
     assert_eq!(file["virtual"]["exact"], true);
+    // `later` stands for a field that the summary does not know. Such fields are preserved.
     assert_eq!(file["virtual"]["later"], "kept");
     let lines = file["lines"].as_array().unwrap();
     assert_eq!(lines.len(), 10);
@@ -100,6 +102,8 @@ fn selected_cell_includes_its_flower_counterparts() {
 fn cells_have_the_expected_arguments_and_every_round_benchmark_gets_the_round_count() {
     let scripts = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../benchmarks/secagg");
     let cells = cells(false, Some(7), &[]).unwrap();
+    // Flower's node script takes the dimension, the number of masks and the number of repetitions. Its round script
+    // takes the dimension, whether to use secure aggregation (1 or 0) and the number of rounds.
     let arguments: Vec<_> = cells.iter().map(|cell| cell.arguments.as_str()).collect();
     assert_eq!(
         arguments[2..6],

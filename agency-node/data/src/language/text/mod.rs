@@ -204,8 +204,10 @@ impl<'a> Reader<'a> {
 
 /// Passes windows to a callback, up to a limit.
 struct WindowSink<'a> {
+    /// Receives a window. Returns false if it rejects the window because of the limit per person.
     on_window: &'a mut dyn FnMut(&TypedRow) -> bool,
     limit: usize,
+    /// The number of windows that `on_window` has accepted, which is at most `limit`.
     kept: usize,
     /// The current window.
     cells: TypedRow,

@@ -192,7 +192,8 @@ impl TokenizerFile {
         Some(encoding.get_ids().iter().copied().zip(spans).collect())
     }
 
-    /// The special tokens.
+    /// Returns the IDs of the special tokens. They are loaded only for jobs that use prompts with answers, or
+    /// conversations.
     pub(crate) fn special_tokens(&self) -> impl Iterator<Item = u32> {
         self.special_tokens.iter().map(|(_, id)| *id)
     }
@@ -225,7 +226,7 @@ impl TokenizerFile {
         pieces
     }
 
-    /// Tokens as text, without the special ones.
+    /// Decodes tokens to text, and omits special tokens.
     pub(crate) fn decode(&self, tokens: &[u32]) -> Result<String, DataError> {
         let to_error = |e: tokenizers::Error| DataError::Tokenizer { problem: e.to_string() };
         self.tokenizer.decode(tokens, true).map_err(to_error)

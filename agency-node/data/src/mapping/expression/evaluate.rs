@@ -112,6 +112,7 @@ fn to_boolean<'a>(value: &Value<'_>) -> Result<bool, Value<'a>> {
 fn to_text<'a>(value: Value<'a>) -> Result<Cow<'a, str>, Value<'a>> {
     match value {
         Value::Text(text) => Ok(text),
+        // Adding 0.0 turns -0.0 into 0.0, so that the text is `0` and not `-0`.
         Value::Number(number) => Ok(Cow::Owned((number + 0.0).to_string())),
         Value::Boolean(truth) => Ok(Cow::Borrowed(if truth { "1" } else { "0" })),
         other => Err(other),
@@ -160,6 +161,7 @@ fn binary<'a>(
     Ok(match operator {
         _ if short_circuits(&right) => right,
         _ if left == Value::Invalid || right == Value::Invalid => Value::Invalid,
+        // Neither operand short-circuits, so two Boolean operands are equal, and either of them is the result.
         Operator::Logic { .. } => {
             Value::Boolean(zip_operands(to_boolean(&left), to_boolean(&right))?.0)
         }

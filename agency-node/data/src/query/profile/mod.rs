@@ -150,6 +150,7 @@ impl Profile {
             Some(number) => {
                 // Try to parse the number as a date only while all earlier numbers were valid dates: among other
                 // numbers, `20130210` is a number.
+                // A date in the form YYYYMMDD has 8 digits.
                 if text.len() == 8 && self.numeric_dates.count == self.numbers.count {
                     self.numeric_dates.add(zone.parse_moment(text));
                 }
@@ -217,9 +218,9 @@ impl Profile {
     /// Returns the column's lexicographically first missing-value marker, such as `NA`. Returns `None` unless the
     /// column treats such markers as ordinary values and also has empty cells.
     pub fn missing_markers(&self) -> Option<&[u8]> {
-        let is_value =
+        let markers_are_values =
             matches!(self.kind(), Kind::Texts { values: Some(_), numbers: None, days: None });
-        self.missing_markers.iter().min().filter(|_| self.has_blanks && is_value).map(AsRef::as_ref)
+        self.missing_markers.iter().min().filter(|_| self.has_blanks && markers_are_values).map(AsRef::as_ref)
     }
 
     /// Returns the currencies of the column's amounts, if there are several.

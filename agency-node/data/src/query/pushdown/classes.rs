@@ -110,6 +110,7 @@ fn columns_grouped_by_text(
 fn has_classes(column: &Column, typed: &TypedColumn) -> bool {
     match column {
         Column::Number { min, max } => {
+            // These limits keep the database's intermediate results from overflowing.
             min.abs().max(max.abs()) <= Factor::MAX_BOUND && max - min >= 2.0 / Factor::MAX_BOUND
         }
         // A date that is a missing-value code must neither fall within a grouped time period nor be a period's
@@ -125,6 +126,7 @@ fn has_classes(column: &Column, typed: &TypedColumn) -> bool {
 
 /// Returns the value ranges within which the query cannot distinguish a column's numbers.
 fn number_classes(direct: &[DirectColumn<'_>], spec: &QuerySpec) -> Classes {
+    // Each missing-value code, such as -99, forms a class of its own.
     let exact_values =
         cut_points::ordered(direct.iter().flat_map(|direct| direct.typed.codes.clone()).collect());
     let cuts = direct.iter().flat_map(|direct| cut_points::for_column(direct.name, spec));
@@ -132,7 +134,8 @@ fn number_classes(direct: &[DirectColumn<'_>], spec: &QuerySpec) -> Classes {
     Classes::Numbers { cuts: cut_points::ordered(cuts), exact_values }
 }
 
-/// Returns the periods within which the query cannot distinguish a column's timestamps.
+/// Returns the periods within which the query cannot distinguish a column's timestamps. `offsets` lists the time zone's
+/// UTC offsets, and is empty for a column without a time zone.
 fn time_classes(
     direct: &[DirectColumn<'_>],
     spec: &QuerySpec,

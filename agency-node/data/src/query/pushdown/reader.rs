@@ -1,4 +1,5 @@
-//! Interprets individual database rows for a query, and tracks the database columns behind each query column.
+//! Interprets individual database rows for a query, and tracks the database columns from which each query column is
+//! derived.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -146,6 +147,7 @@ struct SingleRowTable {
 struct PendingRow {
     selected: Vec<usize>,
     row: Row,
+    /// Whether `row` has not been read yet.
     is_new: bool,
 }
 

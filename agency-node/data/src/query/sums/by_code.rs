@@ -18,6 +18,7 @@ pub(in crate::query) struct Columns<'a> {
 /// A function of one column, cached by dictionary code.
 pub(super) struct ByCode<T> {
     column: usize,
+    /// The result for each dictionary code.
     results: Vec<T>,
     /// The result for each row of the current batch.
     pub(super) rows: Vec<T>,
@@ -50,6 +51,7 @@ impl<T: Copy> ByCode<T> {
         self.rows.clear();
         if let Some((column, values)) = batch.columns.get(self.column).zip(values.get(self.column))
         {
+            // Codes below `known_codes` have the same meaning as in the previous batch, so their results are kept.
             self.results.truncate(column.known_codes);
             self.results.extend(values.get(column.known_codes..).unwrap_or_default().iter().map(
                 |value| {

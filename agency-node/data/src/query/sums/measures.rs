@@ -91,9 +91,9 @@ impl Measures {
         steps.resize(rows, 0);
         let steps_and_matches = steps.iter_mut().zip(holds);
         // A mask of all ones or all zeros avoids a data-dependent branch.
-        let mask = |counts: bool| -i64::from(counts);
-        // Compiled for each instruction set, because newer instruction sets have rounding instructions and wider
-        // vectors.
+        let mask = |is_included: bool| -i64::from(is_included);
+        // The closure is compiled for each instruction set, because newer instruction sets have rounding instructions
+        // and wider vectors.
         Arch::new().dispatch(
             #[inline(always)]
             || match term {

@@ -133,22 +133,22 @@ impl BatchMatcher {
         columns: &Columns<'_>,
         strides: fn(&Table<'_>) -> (usize, usize),
     ) -> Vec<BatchMatches> {
-        let selected = self.filter.evaluate(columns);
-        let mut groups = vec![0; selected.len()];
+        let query_match = self.filter.evaluate(columns);
+        let mut groups = vec![0; query_match.len()];
         for (key, cells) in matcher.groups.iter().zip(&mut self.groups) {
             apply_key(&mut groups, (key.cells, 1), (key, cells), columns);
         }
         let mut matches = Vec::new();
         for (table, (filter, bands)) in matcher.tables.iter().zip(&mut self.tables) {
             let table_match = filter.evaluate(columns);
-            let passes_both_filters = |(selected, table_match): (&SqlBool, &SqlBool)| {
-                (*selected == SqlBool::Yes) & (*table_match == SqlBool::Yes)
+            let passes_both_filters = |(query_match, table_match): (&SqlBool, &SqlBool)| {
+                (*query_match == SqlBool::Yes) & (*table_match == SqlBool::Yes)
             };
-            let holds = selected.iter().zip(&table_match).map(passes_both_filters).collect();
-            let (mut cells, (outer, inner)) = (groups.clone(), strides(table));
+            let holds = query_match.iter().zip(&table_match).map(passes_both_filters).collect();
+            let (mut cells, (group_stride, band_stride)) = (groups.clone(), strides(table));
             match &table.bands {
-                Some(key) => apply_key(&mut cells, (outer, inner), (key, bands), columns),
-                None => cells.iter_mut().for_each(|cell| *cell = cell.wrapping_mul(outer as u32)),
+                Some(key) => apply_key(&mut cells, (group_stride, band_stride), (key, bands), columns),
+                None => cells.iter_mut().for_each(|cell| *cell = cell.wrapping_mul(group_stride as u32)),
             }
             matches.push(BatchMatches {
                 table: matches.len(),

@@ -120,8 +120,9 @@ impl Records {
         })
     }
 
-    /// Converts a survey error to a registration error. For an unclosed quote it suggests `quoting = "standard"`,
-    /// because the survey also reports that error for a valid quoted cell with many lines that look like rows.
+    /// Converts a survey error to a registration error. For an unclosed quotation mark, the error suggests
+    /// `quoting = "standard"`, because the survey also reports an unclosed quotation mark for a valid quoted cell with
+    /// many lines that look like rows.
     fn to_registration_error(&self, error: DataError) -> RegistrationError {
         let is_unclosed =
             matches!(&error, DataError::Unreadable { problem, .. } if *problem == UNCLOSED_QUOTE);
@@ -254,6 +255,7 @@ fn resolve_columns(
         |name: &String| !mapping.has_column_types() || mapping.column_type(name).is_some();
     column_formats
         .retain(|name, _| is_inferred(name) && !(optional.contains(name) && has_type(name)));
+    // `typed` lists the columns whose type comes from the file's schema rather than from their cells.
     types.retain(|name, _| is_inferred(name) || typed.contains(name));
     outliers.retain(|(name, _)| is_inferred(name));
     ambiguous.retain(|ambiguity| {
@@ -276,6 +278,8 @@ fn resolve_columns(
             column_formats.insert(name, shared_format);
         }
     }
+    // An unknown century of two-digit years (`FirstYear`) does not prevent registration, because such cells are read as
+    // texts regardless of other rows.
     for ambiguity in ambiguous.iter().filter(|ambiguity| ambiguity.setting != Setting::FirstYear) {
         missing_settings.problems.push(format!("{}: {}", ambiguity.column, ambiguity.problem));
         missing_settings.sections.push(ambiguity.section());

@@ -112,6 +112,7 @@ fn declared_format_overrides_inferred_format() {
 fn a_hidden_column_needs_no_setting() {
     let export = Export::new("t.csv", "x,d\n1,3/4/2024\n");
     assert!(register(&export.path, "unmapped = \"hide\"\n[columns.x]").is_ok());
+    // The ambiguous date in the hidden column `d` does need a setting if the row filter reads it.
     assert!(
         register(&export.path, "unmapped = \"hide\"\nrows = \"year(d) > 2000\"\n[columns.x]")
             .is_err()
@@ -142,7 +143,8 @@ fn added_multiline_text_or_stray_quote_affects_only_its_row() {
     let rows = "2,ok\n".repeat(500);
     let export = Export::new("t.csv", format!("x,note\n{rows}"));
     let mapping = register(&export.path, "").unwrap();
-    // Each case is the text inserted before the 500 registered rows, and the number of rows that are then readable.
+    // Each case is the text inserted before the 500 registered rows, and the number of rows that are then readable. A
+    // properly quoted multi-line text counts as one row, and a row with an unclosed quotation mark is unreadable.
     for (added_rows, count) in [
         (format!("1,\"she wrote:\n{rows}2,ok\"\n"), 501),
         (format!("1,\"a\\\"\"\n{rows}Regards,\"\n3,\"\nb\"\n"), 502),
@@ -261,6 +263,7 @@ fn a_very_long_first_row_does_not_hide_the_header() {
 
 #[test]
 fn file_signature_in_a_row_does_not_change_the_registered_format() {
+    // An SPSS portable file has this signature at byte 40. `$FL2@(#)` is the start of an SPSS system file.
     let note = |head: &str| format!("{head}{}ASCII SPSS PORT FILE", " ".repeat(40 - head.len()));
     let layout = "[file]\nlayout = [{ name = \"x\", start = 1, end = 1 }]\n";
     for (name, declared_mapping, normal_content, with_foreign_signature) in [

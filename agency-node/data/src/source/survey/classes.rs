@@ -35,9 +35,9 @@ pub(super) enum Class {
     /// A date such as `3/4/2024`, with its separator's index in `DATE_ORDERS` and the orders of day and month in which
     /// it is valid.
     OrderedDate(usize, Order),
-    /// `t`.
+    /// The Boolean text `t` or `T`.
     True,
-    /// `f`.
+    /// The Boolean text `f` or `F`.
     False,
     /// A text without a digit.
     Word,

@@ -48,9 +48,9 @@ impl ColumnStats {
         if class == Class::StandardDate {
             self.instants = self.instants || Zone::default().localised(text).is_some();
         } else if class == Class::Other
-            && let Some((pattern, order)) = short_date(text)
+            && let Some((pattern, leading_numbers)) = short_date(text)
         {
-            let (first, second) = order.unwrap_or_default();
+            let (first, second) = leading_numbers.unwrap_or_default();
             self.day_first |= first > 12;
             self.month_first |= second > 12;
             self.short_years.get_or_insert((pattern, 0)).1 += 1;
@@ -125,7 +125,8 @@ impl ColumnStats {
     }
 
     /// Describes an unresolved setting for the operator. The suggested TOML line sets the likelier value, and names the
-    /// alternative in a comment.
+    /// alternative in a comment. `suggests_comma` is whether the file as a whole makes a decimal comma likelier than a
+    /// decimal point.
     pub(super) fn ambiguity(
         &self,
         column: &str,
@@ -197,18 +198,18 @@ impl ColumnStats {
 
     /// The setting that a column of dates with two-digit years needs. Their century is never inferred.
     pub(super) fn century_ambiguity(&self, column: &str) -> Option<Ambiguity> {
-        let (pattern, found) = self.short_years.as_ref()?;
+        let (pattern, short_year_count) = self.short_years.as_ref()?;
         let unclassified_cells = self.counts[Class::Other];
         // Only the first `MAX_EXAMINED` cells were checked, so their share of such dates is extrapolated to the
         // column.
         if !consists_of(
-            unclassified_cells * found / unclassified_cells.clamp(1, MAX_EXAMINED),
+            unclassified_cells * short_year_count / unclassified_cells.clamp(1, MAX_EXAMINED),
             &self.counts,
         ) {
             return None;
         }
         let month_first_pattern = pattern.replace('M', "?").replace('D', "M").replace('?', "D");
-        let (first, patterns) = match (self.day_first, self.month_first) {
+        let (suggested_pattern, patterns) = match (self.day_first, self.month_first) {
             _ if pattern.contains("MON") => (pattern, format!("{pattern:?}")),
             (true, false) => (pattern, format!("{pattern:?}")),
             (false, true) => (&month_first_pattern, format!("{month_first_pattern:?}")),
@@ -222,7 +223,7 @@ impl ColumnStats {
                 "two-digit years may be in any century: set date = {patterns} and the start of their 100-year range, \
                  as in first_year = 1930"
             ),
-            line: format!("date = {first:?}\nfirst_year = 1930"),
+            line: format!("date = {suggested_pattern:?}\nfirst_year = 1930"),
         })
     }
 }
@@ -243,10 +244,10 @@ fn short_date(text: &[u8]) -> Option<(String, Option<(u32, u32)>)> {
         return Some((month_name_pattern, None));
     }
     let mut numbers = text.splitn(3, mark).filter(|_| matches!(mark, '/' | '-' | '.'));
-    let order = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
+    let leading_numbers = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
     let patterns = [format!("D{mark}M{mark}YY"), format!("M{mark}D{mark}YY")];
     patterns
         .iter()
         .any(|pattern| is_date(pattern))
-        .then(|| (format!("D{mark}M{mark}YY"), Some(order)))
+        .then(|| (format!("D{mark}M{mark}YY"), Some(leading_numbers)))
 }

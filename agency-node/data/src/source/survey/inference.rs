@@ -252,10 +252,10 @@ fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, Unr
     let is_comma_file = file.semicolons && is_supported(file.commas, file.points);
     // If the mark separates thousands, the column also has numbers below 1,000 without a mark, and every larger number
     // has the mark. A column with three fixed decimals has no numbers without a mark.
-    let small = counts[Class::ShortInteger];
+    let short_integers = counts[Class::ShortInteger];
     let has_thousands = |marked, contrary| {
-        is_enough_evidence(small, marked)
-            && has_consensus(small, counts[Class::NoDecimalMark] + contrary)
+        is_enough_evidence(short_integers, marked)
+            && has_consensus(short_integers, counts[Class::NoDecimalMark] + contrary)
     };
     if has_consensus(ambiguous_points, ambiguous_commas + commas) {
         let has_points =
@@ -298,7 +298,7 @@ fn date_order(counts: &Counts, ordered: u64) -> Result<Option<(usize, Order)>, U
     match (day_first + month_first + ambiguous, day_first.min(month_first)) {
         (0, _) => Ok((ordered > 0).then_some((separator_index, Order::Symmetric))),
         _ if is_rare(ordered, counts[Class::StandardDate]) => Ok(None),
-        (_, fewer) if is_enough_evidence(fewer, day_first + month_first) => {
+        (_, minority_order_count) if is_enough_evidence(minority_order_count, day_first + month_first) => {
             Err(UnresolvedSetting::MixedDates(separator_index))
         }
         _ => Err(UnresolvedSetting::DateOrder(separator_index)),

@@ -117,10 +117,12 @@ fn findings_round_trip_through_a_mapping() {
     let found = from_csv("\"height\n(\"\"m\"\")\";born\n1,5;6/15/1960\n1,6;6/16/1960\n");
     assert_eq!(found.column_formats["height\n(\"m\")"].decimal, Some(','));
     assert_eq!(Mapping::parse(&found.to_toml()).unwrap().column_formats(), &found.column_formats);
+    // Two rows are not UTF-8, and the first of them is on line 3.
     let non_utf8_table = CsvTable::new(&b"a,b\n1,x\n2,\xfc\n3,\xe4\n"[..], b',');
     assert_eq!(survey(&mut non_utf8_table.unwrap(), &[]).unwrap().non_utf8_rows, Some((2, 3)));
-    let moments = from_csv("a,b\n2024-07-01 08:00:00-04,2024-07-01T12:00:00\n");
-    assert_eq!(moments.instants, ["a"]);
+    let timestamps = from_csv("a,b\n2024-07-01 08:00:00-04,2024-07-01T12:00:00\n");
+    // Only column `a` has a UTC offset.
+    assert_eq!(timestamps.instants, ["a"]);
 }
 
 #[test]
@@ -136,9 +138,11 @@ fn json_lines_are_surveyed_by_key_and_each_row_counts_once() {
     let columns = "{\"a\": {\"0\": 1, \"1\": 2}, \"b\": {\"0\": 3, \"1\": 4}}\n";
     assert!(from_json(columns).unwrap_err().to_string().contains("whole columns"));
     assert_eq!(from_json(&columns.repeat(2)).unwrap().rows, Some(2));
+    // The line `7` is not a JSON object, so the number of rows is unknown.
     assert_eq!(from_json("{\"a\": \"12,5\"}\n7\n{}\n").unwrap().rows, None);
 
     let ph = "{\"ph\": \"7.412\"}\n".repeat(100);
+    // One row repeats the key 500 times with a decimal comma, but counts only once against the 100 other rows.
     let repeated = format!("{ph}{{{}\"n\": 1}}\n", "\"ph\": \"7,4\", ".repeat(500));
     assert!(from_json(&repeated).unwrap().column_formats.is_empty());
     // The keys `ph` and `PH` would share one stored format, but their decimal marks differ, so both are ambiguous.
@@ -151,8 +155,8 @@ fn json_lines_are_surveyed_by_key_and_each_row_counts_once() {
 
 #[test]
 fn other_columns_choose_the_suggested_mark_and_warn_of_possible_thousands() {
-    let us = from_csv(&format!("x;y\n{}", "28,000;14.07\n".repeat(10)));
-    assert!(us.ambiguous[0].line.starts_with("decimal = \".\""), "{us:?}");
+    let us_notation = from_csv(&format!("x;y\n{}", "28,000;14.07\n".repeat(10)));
+    assert!(us_notation.ambiguous[0].line.starts_with("decimal = \".\""), "{us_notation:?}");
     let mixed = from_csv(&format!("x;y;z\n{}", "28.000;14.07;5,25\n".repeat(10)));
     assert!(mixed.outliers[0].1.contains("If the point is a thousands separator"), "{mixed:?}");
     assert_eq!(from_csv(&format!("x,y\n{}", "28.000,14.07\n".repeat(10))).outliers, []);

@@ -1,4 +1,5 @@
-//! Tests that ledgers of version 0.1 can still be read and extended.
+//! Tests that privacy budget ledgers of version 0.1 can still be read and extended. `gaussian(z)` is the Renyi curve of
+//! one release with the noise multiplier `z`, and `cost(z, n)` is the cost of `n` such releases.
 
 use serde_json::json;
 
@@ -97,8 +98,8 @@ fn renyi_only_account_keeps_renyi_accounting() {
     assert!(ledger.account("d").unwrap().limit.gaussian.is_none());
 }
 
-/// Checks a grant written by version 0.1.0. Each addition is rounded up, so the total matches only if the kinds of
-/// release are summed in the same order as in version 0.1.0.
+/// Checks a grant (the releases reserved for a job, with their costs) written by version 0.1.0. Each addition is
+/// rounded up, so the total matches only if the kinds of release are summed in the same order as in version 0.1.0.
 #[test]
 fn grant_of_version_0_1_has_a_bit_identical_total() {
     let grant: Grant = serde_json::from_value(json!({

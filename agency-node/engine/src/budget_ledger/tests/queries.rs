@@ -49,6 +49,7 @@ fn query_costs_its_quoted_share_and_refusal_suggests_more_noise() {
     let identity = identity();
     let planned = release(5.0);
     for mut ledger in [new_ledger(&identity, 4.0).0, renyi_ledger(&identity, 4.0).0] {
+        // The quoted share is the fraction of the whole budget that one attempt of the query costs.
         let quoted_share = ledger.account("d").unwrap().limit.terms().share_of(&planned).unwrap();
         let reserved = ledger.share_of_budget("d", &query_cost(&planned, 3)).unwrap();
         assert!((reserved / quoted_share / 3.0 - 1.0).abs() < 1e-6, "{reserved} {quoted_share}");
@@ -100,7 +101,8 @@ fn budget_share_falls_back_to_renyi_accounting() {
     entries.extend(renyi_only_ledger.reserve("d", "a", &cost, AT, &identity).unwrap());
     let charge = ChargeEntry { kind: Operation::Query, ..charge("a", 0) };
     entries.push(renyi_only_ledger.charge("d", charge, Some(&curve), AT, &identity).unwrap());
-    // The absorbed charge has no Gaussian cost, so the account can no longer use Gaussian accounting.
+    // `absorb` adds the other ledger's spending to this ledger. That spending has no Gaussian cost, so the account can
+    // no longer use Gaussian accounting.
     ledger.absorb(&[], &entries, AT, &identity).unwrap();
     let limit = ledger.account("d").unwrap().limit;
     let renyi = curve.at(limit.order).unwrap() / limit.rdp;

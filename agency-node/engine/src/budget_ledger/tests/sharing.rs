@@ -1,5 +1,5 @@
 //! Tests of privacy budget accounts that are shared by several datasets about the same people, and of the privacy unit
-//! that jobs must protect.
+//! that jobs must protect. `cost(z, n)` is the cost of a job with `n` Gaussian releases at noise multiplier `z`.
 
 use super::*;
 
@@ -81,7 +81,8 @@ fn privacy_unit_mismatch_is_rejected_and_names_both_units() {
     }
 }
 
-/// A node directory is copied and both copies spend budget. Each counts the other's spending exactly once.
+/// A node directory is copied and both copies spend budget. The original ledger absorbs the copy's spending (adds it to
+/// its own) exactly once.
 #[test]
 fn spending_of_a_copied_ledger_is_absorbed_exactly_once() {
     let identity = identity();
@@ -213,8 +214,8 @@ fn absorbing_a_renyi_only_ledger_switches_to_renyi_accounting() {
     assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), new.status("d"));
 }
 
-/// If a copy lost entries, their charges are unknown, and the copy's epsilon limit gives no bound on the Renyi cost of
-/// those charges.
+/// A ledger is written off if it has lost entries. If a copy lost entries, their charges are unknown, and the copy's
+/// epsilon limit gives no bound on the Renyi cost of those charges.
 #[test]
 fn absorbing_a_written_off_ledger_exhausts_the_budget() {
     let identity = identity();

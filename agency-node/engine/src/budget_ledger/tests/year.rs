@@ -9,6 +9,8 @@ fn time(text: &str) -> Option<OffsetDateTime> {
     Some(OffsetDateTime::parse(text, &Rfc3339).unwrap())
 }
 
+/// Returns the yearly spending of dataset `d` at the time `now`, without and with a new job that has two releases at
+/// noise multiplier 20.
 fn yearly_spending_at(ledger: &BudgetLedger, now: &str) -> YearlySpending {
     ledger.yearly_spending("d", "next", Some(&cost(20.0, 2)), time(now)).unwrap()
 }
@@ -70,6 +72,7 @@ fn a_job_that_is_open_is_not_counted_twice() {
 #[test]
 fn check_reservation_is_read_only_and_agrees_with_reserve() {
     let identity = identity();
+    // A budget of epsilon 2 covers one release at noise multiplier 3.5, but not nine releases at multiplier 1.
     let (mut ledger, _) = new_ledger(&identity, 2.0);
     ledger.check_reservation("d", "a", &cost(3.5, 1)).unwrap();
     assert_eq!(ledger.status("d").unwrap().committed, 0.0);

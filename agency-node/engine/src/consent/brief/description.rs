@@ -40,7 +40,7 @@ pub(super) fn describe_card_texts(spec: &JobSpec) -> Vec<String> {
     texts.into_iter().filter_map(line).collect()
 }
 
-/// Describes each column that the job reads and its use.
+/// Describes each column that the job reads, and how the job uses the column.
 pub(super) fn describe_columns(spec: &JobSpec) -> Vec<String> {
     let columns =
         spec.query.as_ref().map_or_else(|| describe_training_columns(spec), describe_query_columns);
@@ -191,7 +191,8 @@ mod tests {
         assert_eq!(describe_columns(&spec)[1], "topic (the target)");
     }
 
-    /// A regression job, which becomes an autoencoder if `"features"` is replaced by `"inputs"`.
+    /// A regression job that predicts its last two feature columns from the first two. It becomes an autoencoder if
+    /// `"features"` is replaced by `"inputs"`.
     const REGRESSION_JOB: &str = r#"
         name = "stay"
         description = "How long a stay will be."

@@ -33,8 +33,8 @@ impl Table for RecordingTable {
     }
 }
 
-/// Returns jobs that together use every setting that can name a column. All fields are listed explicitly, so a new
-/// field must be added here too.
+/// Returns jobs that together use every setting that can name a column. All fields of `DataSpec` and `TextSpec` are
+/// listed explicitly, so the compiler requires a new field to be added here too.
 fn jobs() -> Vec<JobSpec> {
     let groups = vec![GroupSpec {
         column: "sex".into(),

@@ -24,7 +24,7 @@ pub struct JobCase<'a> {
     pub job: &'a str,
     /// The job.
     pub spec: &'a JobSpec,
-    /// The kinds of release that the job makes.
+    /// The operations, such as training or evaluation, whose results the job sends out of the agency.
     pub releases: &'a [Operation],
     /// The planned epsilon. `None` in privacy mode `none`.
     pub epsilon: Option<f64>,
@@ -39,8 +39,8 @@ pub struct JobCase<'a> {
     pub dataset_version: &'a dyn Fn() -> Result<String, VersionError>,
     /// The dataset's card.
     pub card: &'a dyn Fn() -> CardLookup,
-    /// Given the ledger key of a study or project, returns its committed epsilon including this job, or `None` if the
-    /// job is already in the budget ledger. Called only for known studies and projects.
+    /// Given the ledger key of a study or project, returns its charged and reserved epsilon including this job, or
+    /// `None` if the job is already in the budget ledger. Called only for known studies and projects.
     pub study_epsilon: &'a dyn Fn(&str) -> Option<f64>,
 }
 
@@ -203,6 +203,8 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
     if let Some(hidden) = columns.describe_hidden().filter(|_| is_query && card.is_ok()) {
         return Verdict::HiddenColumn(hidden);
     }
+    // `by_policy` is whether the policy alone may authorise the job. `by_steward`, if set, is the approval of the job's
+    // study or the verdict with which the job waits.
     let JobAccess { by_policy, by_steward } =
         match studies::check_access(policy, consent, case, columns) {
             Ok(access) => access,
@@ -252,15 +254,15 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
             return fallback_verdict
                 .unwrap_or_else(|| Verdict::Pending(format!("{awaited_stewards}; {objection}")));
         }
-        if let Some(unshown) = columns.review_reason() {
+        if let Some(column_problem) = columns.review_reason() {
             let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
             return fallback_verdict.unwrap_or_else(|| {
                 if is_query {
                     // Refuse the query instead of waiting for a steward: the dataset card hides or omits this column,
                     // so an honest researcher would not query it.
-                    Verdict::HiddenColumn(unshown)
+                    Verdict::HiddenColumn(column_problem)
                 } else {
-                    Verdict::Pending(format!("{awaited_stewards}; {unshown}"))
+                    Verdict::Pending(format!("{awaited_stewards}; {column_problem}"))
                 }
             });
         }

@@ -14,7 +14,8 @@ use crate::policy::Approval as Rules;
 
 const STUDY: &str = "77ab77ab77ab77ab";
 
-/// All inputs of a verdict.
+/// All inputs of the verdict of agency `a` on the job with the hash `j`, which reads the columns `x` and `y` of the
+/// dataset `d`.
 struct StudyFixture {
     policy: Policy,
     consent: Consent,
@@ -26,7 +27,9 @@ struct StudyFixture {
     /// that this job is already in the budget ledger.
     study_epsilon: Option<f64>,
     now: &'static str,
+    /// The dataset's current version.
     version: &'static str,
+    /// The signing key of the data steward Jane.
     jane: Identity,
 }
 
@@ -204,7 +207,7 @@ fn custom_network_waits_unless_the_study_approval_covers_it() {
         !approval.statement.contains("own_networks"),
         "earlier versions cannot parse the own_networks field"
     );
-    // A second steward has also approved, with an earlier expiry.
+    // A second steward's approval covers custom networks. It counts although it expires before Jane's.
     let joe = Identity::generate().unwrap();
     fixture.consent.stewards.insert("joe".into(), joe.verifying_key());
     fixture.policy.approval.stewards.insert("joe".into(), vec!["d".to_owned()]);
@@ -303,7 +306,7 @@ fn individually_approved_job_must_stay_within_its_study() {
     fixture.assert_verdict("not covered", "has expired");
 }
 
-/// If the policy requires no approval, the terms of use decide whether one is needed.
+/// If the policy requires no approval, the terms of use decide whether an approval is needed anyway.
 #[test]
 fn without_required_approval_the_terms_of_use_decide() {
     type Row<'a> = (&'a str, &'a [&'a str], &'a str, &'a str);
@@ -337,6 +340,7 @@ fn without_required_approval_the_terms_of_use_decide() {
             verdict_without_study,
             "{permission} {modifiers:?} without one"
         );
+        // If the terms are only advisory, they never make an approval necessary.
         fixture.policy.terms = TermsRule::Advise;
         fixture.assert_verdict("granted", "requires no approval");
     }

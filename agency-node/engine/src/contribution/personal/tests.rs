@@ -1,4 +1,5 @@
-//! Tests that the vector contains the update of the shared tensors and nothing about the personalised ones.
+//! Tests that the vector which a node contributes contains the update of the shared tensors and nothing about the
+//! personalised ones.
 
 use rand_core::RngCore as _;
 use tributary_data::Dataset;
@@ -44,6 +45,7 @@ fn vector_contains_only_the_update_of_shared_tensors() {
     let (plan, state) = (job.plan(), job.initial_state());
     let personal = plan.personal.as_ref().unwrap();
     let operation = OperationPlan { holdout: 0.0, max_records: 40, ..plan.main().clone() };
+    // The shared layer has 3 weights and 3 biases, and the personalised layer has 3 weights and 1 bias.
     assert_eq!((operation.vector_len, personal.personalised().total()), (6, 4));
     let mut sizes = Vec::new();
     for personal_parameters in
@@ -89,7 +91,7 @@ fn vector_contains_only_the_update_of_shared_tensors() {
     assert_eq!(sizes, [(6 * usize::from(operation.lane_bits())).div_ceil(8); 3]);
 }
 
-/// The personalised last layer predicts the same class for every record.
+/// The personalised last layer has zero weights, so its bias alone determines the histogram bin of every record.
 #[test]
 fn evaluation_uses_the_personalised_model() {
     let Silo { job, data, mut trainer } = silo();

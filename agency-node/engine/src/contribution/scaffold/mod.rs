@@ -54,9 +54,9 @@ impl<'a> ControlVariates<'a> {
         self.shift().iter().map(|shift| self.total_step_size * shift).collect()
     }
 
-    /// Returns the c_i that applies once the vector is in a certified sum: `c_i + (x - y) / (K eta) - c` (Algorithm 1,
-    /// line 12, option II). It uses the quantised `x - y`, which is `change / scale`, so that the mean of all c_i stays
-    /// equal to c despite rounding and clipping.
+    /// Returns the c_i that applies once the agency's contribution is in a certified sum: `c_i + (x - y) / (K eta) - c`
+    /// (Algorithm 1, line 12, option II). It uses the quantised `x - y`, which is `change / scale`, so that the mean of
+    /// all c_i stays equal to c despite rounding and clipping.
     pub(super) fn updated_variate(&self, change: &[i64], scale: f64) -> Vec<f32> {
         let divisor = scale * self.total_step_size;
         let update = |((c, client), quantised_change): ((&f32, &f32), &i64)| {

@@ -27,12 +27,14 @@ const INTERVALS: &str = "intervals = [1, 2, 3, 4, 5]";
 /// on the interaction of `a` and `b`; the other labels depend on `a`, `b` and `ward`.
 const HEADER: &str = "who,a,b,c,ward,rare,grade,cost,visits,event,days,xor\n";
 
+/// Generates `count` CSV rows with the columns of `HEADER`. Each person has three consecutive rows.
 fn rows(count: usize, seed: u8) -> String {
     let mut rng = SecretRng::danger_deterministic([seed; 32]);
     let mut uniform = move || (f64::from(rng.next_u32()) + 0.5) / 4_294_967_296.0;
     let row = |index: usize| {
         let (a, b, c, ward) = (uniform(), uniform(), uniform(), (uniform() * 5.0) as usize);
         let score = 3.0 * (a - 0.5) + 2.0 * (b - 0.5) + f64::from(ward == 2);
+        // The score plus standard logistic noise determines the labels `grade` and `rare`.
         let logistic = score + (1.0 / uniform() - 1.0).ln();
         let grade = [0.0, 2.0, 3.2].iter().filter(|edge| logistic > **edge).count();
         let (cost, visits) =
@@ -168,7 +170,7 @@ fn private_models_predict_the_right_mean() {
 }
 
 #[test]
-fn calibration_rounds_remove_the_bias_of_a_narrow_clip_norm() {
+fn calibration_rounds_remove_the_bias_of_a_small_clip_norm() {
     let privacy = format!("{RECORD_PRIVACY}, clip_norm = 0.5");
     let [(biased, biased_auc), (calibrated, calibrated_auc)] = [0, 10].map(|rounds| {
         let job = job(
@@ -220,6 +222,7 @@ fn greedy_trees_predict_the_right_mean_and_find_an_interaction() {
 /// Compares neighbouring tables in every round of a job: statistics, training and calibration.
 #[test]
 fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
+    // Two rows of a new person `p`, with extreme features and with labels that contradict those features.
     let outliers = ["p,1,1,0,w2,0,0,0,0,0,5,0\n", "p,0,0,,other,1,3,40,30,1,0,1\n"];
     // Each case has the privacy settings, the person column setting, and the number of records in the added unit.
     let persons = (RECORD_PRIVACY.replace("record", "person"), "person_column = \"who\"\n", 4);

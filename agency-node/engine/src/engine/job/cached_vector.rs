@@ -59,7 +59,8 @@ mod tests {
         };
         let [first, second] = &vectors(&federation)[..] else { panic!("expected two uploads") };
         assert_eq!(first, second);
-        // After a dataset change the cached vector is not reused, and no different vector may be sent in this round.
+        // Once the dataset's version changes too, the cached vector is not reused, and no different vector may be sent
+        // in this round.
         federation.engines[0].jobs.training[0].dataset_version = "v2".into();
         federation.attempt(2, &epoch_facts, full_cohort);
         assert!(federation.reports.contains(&(0, ReportCode::AttemptSpent)));

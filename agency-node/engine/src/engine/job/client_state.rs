@@ -136,6 +136,8 @@ mod tests {
 
     #[test]
     fn update_applies_only_if_its_attempt_is_certified_with_this_node() {
+        // This node has index 0. Its pending update has context 9 and belongs to the zero-based round 7, which is
+        // certified once 8 rounds are completed.
         for (completed, context, survivors, expected, stays_pending) in [
             (8, 9, &[0, 1, 2][..], [3.0, 4.0], false),
             // The update is not applied if this node is not a survivor, if another attempt was certified, or if the

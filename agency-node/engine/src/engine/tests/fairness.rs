@@ -25,7 +25,8 @@ fn run(tables: [Table; 5]) -> (Federation, CertifiedProgress) {
     (f, certified)
 }
 
-/// Counts the charged attempts of the fairness, direction and attribution rounds, by kind.
+/// Counts the charged attempts of the fairness, direction and attribution rounds, by kind. A direction round sums the
+/// gradient and curvature that attribution needs.
 fn group_round_charges(f: &Federation) -> BTreeMap<&'static str, usize> {
     let kinds = charged_attempts(f, 0).into_iter().map(|(_, _, kind)| kind);
     let mut counts = BTreeMap::<&'static str, usize>::new();

@@ -26,6 +26,7 @@ fn run_rounds(federation: &mut Federation, rounds: u32) {
         .run_until(federation, &facts, |certified| certified.state.completed == rounds);
 }
 
+/// Replaces the table of agency 0 and sets its dataset version. The original version is `v1`.
 fn replace_table(federation: &mut Federation, version: &str, table: &str) {
     federation.change_table(0, table);
     *federation.versions[0].lock().unwrap() = Ok(version.to_owned());

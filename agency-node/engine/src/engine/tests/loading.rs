@@ -100,6 +100,7 @@ fn job_that_ends_during_model_loading_does_not_block_the_next() {
 fn a_loaded_model_is_not_kept_for_a_job_that_waits_for_something_else() {
     let (mut federation, finish_sender, started_loads) = with_slow_loading();
     assert_eq!(offer(&mut federation), []);
+    // The policy file becomes unavailable while the model is loading.
     federation.engines[0].suspend("no policy at x");
     finish_sender.send(()).unwrap();
     wait_for_trainer(&federation);

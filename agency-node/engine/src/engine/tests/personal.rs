@@ -34,6 +34,7 @@ fn send_job_end(federation: &mut Federation, i: usize) {
 fn personal_tensors_persist_before_the_charge_and_apply_when_certified() {
     let (mut federation, epoch_facts) = federation();
     let initial = initial_personal_tensors(&federation);
+    // The intercept is the only personalised parameter, and the single weight is the only aggregated one.
     assert_eq!((initial.len(), federation.job.plan().main().vector_len), (1, 1));
     let mut attempt = open(&mut federation, &epoch_facts, None);
     for i in 0..5 {
@@ -123,7 +124,8 @@ fn personalised_model_is_kept_after_the_job_ends() {
     ));
 }
 
-/// A job that could not be resumed also ends, and its personalised tensors are kept.
+/// Resuming fails because the `StoredJob` lacks its client state. When the job then ends, the engine still sets
+/// `keeps_tensors`, so that any stored personalised tensors are not deleted.
 #[test]
 fn unresumable_job_keeps_its_personal_tensors() {
     let (mut federation, epoch_facts) = federation();

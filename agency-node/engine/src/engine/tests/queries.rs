@@ -116,6 +116,7 @@ fn each_attempt_has_noise_of_its_own_and_is_charged() {
     assert_eq!(charges(&federation.ledger_entries(0)).len(), 3);
     let reservation =
         federation.engines[0].ledger().account("d").unwrap().open.values().next().unwrap();
+    // The three attempts have used up the query's reservation.
     assert!(reservation.remaining_releases().unwrap().values().all(|remaining| *remaining == 0));
 }
 

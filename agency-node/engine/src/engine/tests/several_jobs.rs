@@ -23,7 +23,7 @@ fn switch_to_new_job(federation: &mut Federation, nonce: &str) -> Job {
     federation.job.clone()
 }
 
-/// Returns a federation that has accepted two jobs.
+/// Returns a federation that has accepted two jobs, both named `toy`. The second is the federation's current job.
 fn with_two_jobs() -> (Federation, [Job; 2]) {
     let mut federation = Federation::new(JOB).with_two_training_slots().accepted();
     let jobs = [federation.job.clone(), switch_to_new_job(&mut federation, "01")];
@@ -248,6 +248,7 @@ fn pending_and_accepted_offers_are_limited_by_slots() {
     for (slots, is_second_accepted) in [(2, true), (1, false)] {
         let mut federation = Federation::new(JOB).with_two_training_slots();
         federation.engines[0].suspend("no policy at x");
+        // The suspended node has two slots, so it keeps only the two newest of these three offers pending.
         let jobs = ["01", "02", "03"].map(|nonce| {
             let job = switch_to_new_job(&mut federation, nonce);
             assert_eq!(refusal(federation.answer(0)).0, RefusalCode::NotApproved);

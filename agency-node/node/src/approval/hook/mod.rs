@@ -124,7 +124,7 @@ impl HookWorker {
         }
     }
 
-    /// Returns the next action. A database error is retried, because it does not mean that no request is pending.
+    /// Returns the next action. After a database error the lookup is retried, because requests may still be pending.
     async fn next_action(&mut self) -> HookAction {
         match self.pending_requests().await {
             Ok(waiting) => self.retries.next_action(waiting, Instant::now()),

@@ -23,6 +23,7 @@ pub(super) async fn share_budget(
     }
     let entry =
         budget_ledger.merge_accounts(name, other_dataset, &timestamp(), &dir.identity()?)?;
+    // `share` and `delta_share` are the used fractions of the budget's limit and of its withheld delta.
     let has_budget_left = |status: BudgetStatus| status.share < 1.0 && status.delta_share < 1.0;
     ensure!(
         allow_exhausted || budget_ledger.status(name).is_some_and(has_budget_left),
@@ -85,7 +86,7 @@ mod tests {
         register(&dir, root.path(), "a", 2.0).await;
         register(&dir, root.path(), "b", 2.0).await;
         let (mut budget_ledger, identity) = (load_ledger(&dir).await, dir.identity().unwrap());
-        // Each job spends more than half of a budget.
+        // With a noise multiplier of 2.6, each job spends more than half of a budget.
         let (at, job_cost) = (timestamp(), cost(&[(Operation::Training, 2.6, 1)]));
         let curve = tributary_dp::subsampled_gaussian(1.0, 2.6).unwrap();
         let mut entries = Vec::new();

@@ -127,6 +127,7 @@ mod tests {
         }
         let row = storage.withdrawn().await.unwrap().remove("d").unwrap();
         assert_eq!(row.reason, "consent ended");
+        // The date of the withdrawal begins with a year of this century.
         assert!(row.since().starts_with("20"), "{}", row.since());
         let digest = withdrawal_digest("a", "d", row.withdrawal.unix_seconds);
         let key = dir.identity().unwrap().verifying_key();

@@ -42,7 +42,7 @@ pub(super) struct Gap {
     by: String,
     /// The group with the higher average predicted probability, then the group with the lower one.
     groups: [String; 2],
-    /// The true label to which the comparison is restricted. Absent if it covers all records.
+    /// The ground-truth label to which the comparison is restricted. Absent if the comparison covers all records.
     #[serde(skip_serializing_if = "Option::is_none")]
     label: Option<bool>,
     is_ranked_only: bool,

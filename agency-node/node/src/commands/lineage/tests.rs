@@ -47,6 +47,7 @@ fn resumed(version: &str, card: &str) -> Event {
     Event::JobResumed { job, grounds, source: Some(source(version, card)) }
 }
 
+/// Returns the audit event for one charged attempt, in which a noisy vector leaves the agency.
 fn release(round: u32, attempt: u16) -> Event {
     Event::Release {
         job: HASH.into(),

@@ -27,7 +27,7 @@ pub(crate) enum Preset {
 pub(crate) struct PresetValues<'a> {
     pub(crate) datasets: &'a [String],
     pub(crate) stewards: &'a [String],
-    /// The largest total budget among the datasets.
+    /// The epsilon of the largest privacy budget among the datasets.
     pub(crate) epsilon_limit: f64,
     /// Whether researchers can see the policy's limits.
     pub(crate) publish_limits: bool,

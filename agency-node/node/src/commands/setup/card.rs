@@ -1,7 +1,7 @@
 //! The step of `agency-node setup` for the dataset card, the dataset's public description. The card is published from a
 //! file or from answers on the terminal, or is left as a draft.
 //!
-//! Only the names of columns come from the table. A draft is never published without the user's confirmation.
+//! Only the column names are read from the dataset. A draft is never published without the user's confirmation.
 
 use std::path::{Path, PathBuf};
 

@@ -15,7 +15,7 @@ use crate::commands::support::context::{CommandContext, Passphrase};
 use crate::consent::check_steward_name;
 use crate::data_dir::DataDir;
 
-/// The steward's name, from the answers or the terminal.
+/// Returns the steward's name from the `--steward` option, or else prompts for it if there is a terminal.
 pub(super) fn name(
     answers: &Answers,
     terminal: Option<Terminal>,

@@ -35,6 +35,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
             let names = job_names(&storage, &spendings).await.map_err(failure_page)?;
             let days = days.remove(name).unwrap_or_default();
             let chart = spending_chart(&format!("budget-{at}"), &days, account, now.time());
+            // The empty job hash and `None` mean that no additional job's cost is included.
             let year =
                 ledger.yearly_spending(name, "", None, now.time()).map(|year| year.committed);
             accounts.push(html! {
@@ -171,9 +172,9 @@ mod tests {
             epsilon,
             share: epsilon / 8.0,
         };
-        let spendings = [spending("open", 0.0), spending("noisy", 2.0)];
+        let spendings = [spending("noiseless", 0.0), spending("noisy", 2.0)];
         let table =
-            jobs_table(&spendings, &BTreeMap::new(), &["open".to_owned()].into()).into_string();
+            jobs_table(&spendings, &BTreeMap::new(), &["noiseless".to_owned()].into()).into_string();
         assert!(table.contains(">no bound</td>") && table.contains(">2.000</td>"), "{table}");
         assert!(!table.contains("0.000") && table.contains(">25.0 %</td>"), "{table}");
     }

@@ -20,8 +20,8 @@ pub async fn confirm(
 ) -> PageResult {
     run_blocking(async {
         let (steward, mut challenge) = (desk_request.signed_in()?, [0; 32]);
-        let purpose = hex::decode_to_slice(&reply.challenge, &mut challenge).ok();
-        let purpose = purpose.and_then(|()| steward.ceremonies.take(&challenge, Instant::now()));
+        let decoded = hex::decode_to_slice(&reply.challenge, &mut challenge).ok();
+        let purpose = decoded.and_then(|()| steward.ceremonies.take(&challenge, Instant::now()));
         match purpose
             .ok_or_else(|| confirmation_error("This step has expired or was already completed"))?
         {
@@ -40,7 +40,8 @@ pub async fn confirm(
                 )
                 .await
             }
-            // `text` is the new dataset card, and `before` is the card that was current at the steward's preview.
+            // `text` is the new dataset card (`None` for a withdrawal), and `before` is the card that was current at
+            // the steward's preview.
             Purpose::Card { dataset, text, before } => {
                 let context = desk_request.context().await?;
                 desk_request.check_dataset(&context, &dataset)?;

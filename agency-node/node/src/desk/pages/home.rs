@@ -196,7 +196,7 @@ mod tests {
         );
 
         let idle_daemon = daemon(NOTHING_TO_DO);
-        let changed = async |change: fn(&mut Overview)| {
+        let render_with_change = async |change: fn(&mut Overview)| {
             let mut overview = load_overview(&dir).await.unwrap();
             change(&mut overview);
             attention_section(&idle_daemon, &Ok(overview), None)
@@ -218,18 +218,19 @@ mod tests {
                 attention_section(&idle_daemon, &Err(anyhow::anyhow!("disk full")), None),
                 "disk full",
             ),
-            (changed(|all| all.datasets.clear()).await, "no dataset is registered"),
-            (changed(|all| all.datasets[0].budget.as_mut().unwrap().left = 0.0).await, "used up"),
-            (changed(|all| all.clock_problem = Some("the clock".into())).await, "the clock"),
-            (changed(|all| all.policy_problem = Some("none".into())).await, "no job can run here"),
+            (render_with_change(|overview_to_change| overview_to_change.datasets.clear()).await, "no dataset is registered"),
+            (render_with_change(|overview_to_change| overview_to_change.datasets[0].budget.as_mut().unwrap().left = 0.0).await, "used up"),
+            (render_with_change(|overview_to_change| overview_to_change.clock_problem = Some("the clock".into())).await, "the clock"),
+            (render_with_change(|overview_to_change| overview_to_change.policy_problem = Some("none".into())).await, "no job can run here"),
         ];
         let study = offer(&dir, |_| {}).await;
         assert!(render_attention(&dir).await.contains(&link("awaiting decision", &study)));
         std::fs::remove_file(root.path().join("t.csv")).unwrap();
-        pages.push((changed(|_| {}).await, "dataset d: "));
-        for (page, words) in pages {
+        // The deleted file was the table of the dataset `d`, so the page reports a problem with that dataset.
+        pages.push((render_with_change(|_| {}).await, "dataset d: "));
+        for (page, expected_text) in pages {
             let page = page.into_string();
-            assert!(page.contains(words) && !page.contains("Nothing."), "{words}: {page}");
+            assert!(page.contains(expected_text) && !page.contains("Nothing."), "{expected_text}: {page}");
         }
     }
 }

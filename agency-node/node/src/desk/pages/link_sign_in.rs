@@ -40,8 +40,8 @@ pub async fn enter(
     desk.sessions.sign_in(&headers, None).map_err(unavailable_page)
 }
 
-/// Signs out. The identity provider's session continues, so a cookie is set that makes the next sign-in in this browser
-/// ask the provider to authenticate the user again.
+/// Signs out. With single sign-on, the identity provider's session continues, so a cookie is set that makes the next
+/// sign-in in this browser ask the provider to authenticate the user again.
 pub async fn leave(State(desk): State<Arc<Desk>>, headers: HeaderMap) -> Response {
     let response = desk.sessions.sign_out(&headers);
     match desk.service() {

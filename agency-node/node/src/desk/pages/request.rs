@@ -40,6 +40,7 @@ fn study_page(
         request: &state,
         last_day: Some(&offered.study.until),
         allows_custom_networks: brief.may_train() && context.policy.allows_networks(),
+        // The state `excluded` means that the dataset's terms of use rule out the study.
         refused: (state.state == "excluded").then(|| state.why.clone()),
     };
     let main = html! {

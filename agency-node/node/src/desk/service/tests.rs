@@ -219,6 +219,7 @@ async fn only_the_datasets_steward_sees_facts_about_its_records_after_a_passkey_
     let page = confirm(&joe, &joe.get(unlock::PAGE).await, &joes_authenticator).await;
     assert_eq!((status(&page), revealed(&joe).await), (200, [false; 3]));
 
+    // Replacing the passkey that unlocked the session locks the session again.
     remove_passkey(&load_context(&dir).await, "jane").await.unwrap();
     register_janes_passkey(&dir, &jane).await;
     assert_eq!(revealed(&jane).await, [false; 3]);
@@ -253,19 +254,21 @@ async fn a_card_changes_only_with_the_passkey() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_steward_refuses_for_their_own_datasets_and_only_while_the_settings_name_them() {
+async fn steward_can_deny_only_for_own_datasets_and_loses_access_when_unlisted() {
     let (_root, dir, job) = node_with_pending_job().await;
     let (jane, joe) = (signed_in(&dir, "jane").await, signed_in(&dir, "joe").await);
     let path = format!("/requests/{job}");
     let deny = |message| [("what", "deny"), ("reason", "internal"), ("message", message)];
     assert_eq!(status(&joe.form(&path, &deny("")).await), 403);
     assert!(jane.get(&path).await.contains("This text LEAVES the agency"));
+    // A message for the requester may have at most 200 characters.
     let long = "é".repeat(201);
     assert_eq!(status(&jane.form(&path, &deny(&long)).await), 403);
     assert_eq!(status(&jane.form(&path, &deny("Ask\n<b>later</b>")).await), 200);
     assert_eq!(load_context(&dir).await.consent.refusal_message(&job), "Ask <b>later</b>");
     assert!(jane.get(&path).await.contains("Ask &lt;b&gt;later"));
 
+    // The service rejects a request for another host, and has no route for a local desk's one-time link.
     assert_eq!(status(&jane.send("GET", "login.example.gov", "/", "").await), 421);
     assert_eq!(status(&jane.send("POST", &jane.host, "/enter/00", "").await), 404);
     let settings = std::fs::read_to_string(dir.config_file()).unwrap();

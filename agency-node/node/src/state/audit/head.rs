@@ -143,8 +143,8 @@ impl HeadFile {
         hash_at: Option<&str>,
     ) -> Result<(), HeadError> {
         let Some(head) = stored else {
-            // The head file may also be missing after a crash between the commit of the first entry and the file's
-            // first write.
+            // A missing head file is accepted if the log is empty, or after a crash between the commit of the first
+            // entry and the file's first write.
             return if length <= 1 {
                 Ok(())
             } else {

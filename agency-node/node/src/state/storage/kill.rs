@@ -17,6 +17,7 @@ use crate::fixtures::{charge, cost, wire};
 
 /// Environment variable that passes the directory to the child process.
 const DIR: &str = "TRIBUTARY_TEST_KILL_DIR";
+/// The timestamp of all ledger entries.
 const AT: &str = "2026-01-01T00:00:00Z";
 
 fn identity() -> Identity {
@@ -65,6 +66,8 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
         let (limit, identity) = (BudgetLimit::new(8.0, 1e-6).unwrap(), identity());
         let registered = ledger.register("d", limit, AT, &identity).unwrap();
         storage.append_ledger_entry(&registered).await.unwrap();
+        // Reserve 50,000 releases at the child's noise multiplier of 1000, far more than the child charges before it is
+        // killed.
         let cost = cost(&[(Operation::Training, 1000.0, 50_000)]);
         let granted = ledger.reserve("d", "j", &cost, AT, &identity).unwrap().unwrap();
         storage.append_ledger_entry(&granted).await.unwrap();

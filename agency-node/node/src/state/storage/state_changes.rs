@@ -11,7 +11,8 @@ use super::ledger::insert_entry;
 use super::{CLIENT_STATE, Change, START, STATE, StorageError, consent, studies, to_sql_integer};
 use crate::engine::StateChange;
 
-/// Applies one state change. `chunk_bytes` is the maximum chunk size of a large value, in bytes.
+/// Applies one state change. `chunk_bytes` is the maximum size of the pieces into which `pieces::write` splits a large
+/// value. That function returns the first piece, which is stored in the `job` row.
 pub(super) async fn apply(
     connection: &mut SqliteConnection,
     change: &StateChange,

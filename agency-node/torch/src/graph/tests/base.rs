@@ -65,6 +65,7 @@ fn gradients_match_the_fully_trainable_network() {
     let labels = [0.0, 1.0, 1.0];
     let mut reference = GraphTrainer::new(&fully_trainable(), WIDTH, 2, &Assets::none()).unwrap();
     let all_weights = [&body[..], &head].concat();
+    // The clip norm of 1e3 is so large that no gradient is clipped.
     let (expected, _) = clipped_sum_of_rows(&mut reference, &all_weights, &inputs, &labels, 1e3);
     let folder = tempfile::tempdir().unwrap();
     let (network, assets) = network_with_base(&folder, true);

@@ -69,6 +69,7 @@ fn mismatched_input_output_or_tensor_shapes_are_refused() {
 fn regression_targets_come_from_the_row_not_the_label() {
     let steps = json!([{ "op": "linear", "x": 0, "weight": "w" }]);
     let model = graph(&json!([{ "shape": [1, 2] }]), &steps, &[("w", &[1, 2])]);
+    // The network reads the first two values of a row, and needs one output for each remaining value.
     let model = Graph { target: Some(Target::Features), ..model };
     for (inputs, expected_text) in
         [(2, "has 1 outputs, but the data need 0"), (4, "the data need 2")]

@@ -22,6 +22,7 @@ pub(super) struct Matrix {
     terms: usize,
     rows: usize,
     columns: usize,
+    /// The gradient matrices of the units that were last computed, as tiles, one unit after another.
     unit_tiles: Vec<Tile>,
     /// Copies of the left and right factors of the units that are being computed.
     buffers: [Vec<f32>; 2],

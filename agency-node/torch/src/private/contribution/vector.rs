@@ -17,6 +17,7 @@ pub(super) struct Vector {
     /// The gradients in row-major order, one row per unit.
     sums: Vec<f64>,
     width: usize,
+    /// The units that the latest call of `compute` selected.
     units: Range<usize>,
 }
 

@@ -55,10 +55,10 @@ impl Block {
                 Norm::layer(parameters, &format!("{name}.{part}"), width, eps)
             }
         };
-        let first = norm(parameters, "input_layernorm")?;
+        let attention_norm = norm(parameters, "input_layernorm")?;
         let bias = attention.bias;
         let attention = Attention::new(parameters, &format!("{name}.self_attn"), attention)?;
-        let second = norm(parameters, "post_attention_layernorm")?;
+        let feed_forward_norm = norm(parameters, "post_attention_layernorm")?;
         let gate = if gated {
             let name = format!("{name}.mlp.gate_proj");
             Some(Linear::new(parameters, &name, width, hidden, bias)?)
@@ -67,10 +67,11 @@ impl Block {
         };
         let up = Linear::new(parameters, &format!("{name}.mlp.up_proj"), width, hidden, bias)?;
         let down = Linear::new(parameters, &format!("{name}.mlp.down_proj"), hidden, width, bias)?;
-        Ok(Self { attention, gate, up, down, norms: [first, second] })
+        Ok(Self { attention, gate, up, down, norms: [attention_norm, feed_forward_norm] })
     }
 
-    /// Applies the block to `[B, T, width]`, preserving the shape. See [`Attention::forward`] for `mask`.
+    /// Applies the block to a tensor of shape `[batch, tokens, width]`, preserving the shape. See
+    /// [`Attention::forward`] for `mask`.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.
@@ -80,10 +81,10 @@ impl Block {
         input: &Tensor,
         mask: Option<&Tensor>,
     ) -> Result<Tensor, PerSampleError> {
-        let [first, second] = &self.norms;
-        let normed = first.forward(tape, input)?;
-        let value = input.f_add(&self.attention.forward(tape, &normed, mask)?)?;
-        let normed = second.forward(tape, &value)?;
+        let [attention_norm, feed_forward_norm] = &self.norms;
+        let normed = attention_norm.forward(tape, input)?;
+        let after_attention = input.f_add(&self.attention.forward(tape, &normed, mask)?)?;
+        let normed = feed_forward_norm.forward(tape, &after_attention)?;
         let hidden = match &self.gate {
             Some(gate) => {
                 let gate = gate.forward(tape, &normed)?.f_silu()?;
@@ -91,6 +92,6 @@ impl Block {
             }
             None => self.up.forward(tape, &normed)?.f_gelu("none")?,
         };
-        Ok(value.f_add(&self.down.forward(tape, &hidden)?)?)
+        Ok(after_attention.f_add(&self.down.forward(tape, &hidden)?)?)
     }
 }

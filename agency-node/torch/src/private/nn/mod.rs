@@ -56,7 +56,7 @@ pub fn label_loss(logits: &Tensor, labels: &Tensor) -> Result<Tensor, PerSampleE
         return cross_entropy(logits, labels);
     }
     // libtorch may round the elements after a tensor's last whole SIMD block differently. Pad to whole blocks, so that
-    // no real row is among them.
+    // there are no such elements.
     let rows = labels.numel() as i64;
     let padding = (SIMD_BLOCK - rows % SIMD_BLOCK) % SIMD_BLOCK;
     let pad = |values: &Tensor| values.f_constant_pad_nd([0, padding]);

@@ -19,7 +19,7 @@ use crate::frozen_cache::FrozenCache;
 use block::{Block, norm};
 use kv_cache::KvCache;
 
-/// A pretrained decoder, which maps token indices `[B, T]` to logits.
+/// A pretrained decoder, which maps token indices `[B, T]` (`B` texts of `T` tokens each) to logits.
 #[derive(Debug)]
 pub struct PretrainedDecoder {
     token_embeddings: ParameterId,
@@ -147,11 +147,11 @@ impl PretrainedDecoder {
         frozen_cache: &FrozenCache,
     ) -> Result<Tensor, PerSampleError> {
         let rows = tokens.size().first().copied().unwrap_or(0);
-        let mut texts = Vec::new();
+        let mut outputs = Vec::new();
         for row in 0..rows {
             let row_index = Tensor::f_from_slice(&[row])?.f_to(parameters.device())?;
             let row_tokens = tokens.f_index_select(0, &row_index)?;
-            let record = crate::tensors::to_f32(&row_tokens)?;
+            let cache_key = crate::tensors::to_f32(&row_tokens)?;
             let compute = || {
                 let value = self.embed(parameters, &row_tokens, 0)?;
                 Ok(vec![self.run_blocks(
@@ -160,9 +160,9 @@ impl PretrainedDecoder {
                     0..self.frozen_blocks,
                 )?])
             };
-            texts.extend(frozen_cache.fetch_or_compute(&record, || no_grad(compute))?);
+            outputs.extend(frozen_cache.fetch_or_compute(&cache_key, || no_grad(compute))?);
         }
-        Ok(Tensor::f_cat(&texts, 0)?)
+        Ok(Tensor::f_cat(&outputs, 0)?)
     }
 
     /// Embeds tokens `[B, T]` that start at position `first`. The embeddings are always frozen.

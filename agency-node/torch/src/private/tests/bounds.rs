@@ -72,7 +72,7 @@ fn cancelling_positions_do_not_escape_the_clip() {
 }
 
 #[test]
-fn norms_are_upper_bounds_and_tight() {
+fn norm_bounds_match_the_exact_norms_within_rounding_error() {
     for (kind, tolerance) in [(Kind::Double, 1e-12), (Kind::Float, 1e-6)] {
         let mut p = Parameters::new(kind, 1);
         let network = models::embedding_classifier(&mut p, 50, 16, 24, 10).unwrap();

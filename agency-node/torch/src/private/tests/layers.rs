@@ -98,6 +98,7 @@ fn lora_adapters_match_the_naive_loop() {
             let size = p.value(b).unwrap().size();
             p.set(b, &values(&size, 9, kind)).unwrap();
         }
+        // Only the adapters are trainable, and each has `rank * (inputs + outputs)` parameters.
         assert_eq!(p.dimension(), 2 * (6 + 8) + 3 * (8 + 7));
         let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
             let value = first.forward(t, &x[0])?.tanh();

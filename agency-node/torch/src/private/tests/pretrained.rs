@@ -33,7 +33,7 @@ fn bfloat16_weight_storage_gives_identical_logits() {
     let (full, decoder) = build(Kind::Float);
     let exact = logits(&full, &decoder);
     let (mut mixed, decoder) = build(Kind::BFloat16);
-    let converted = logits(&mixed, &decoder);
+    let mixed_precision_logits = logits(&mixed, &decoder);
     let bytes = |parameters: &Parameters| -> usize {
         let size = |value: &Tensor| value.numel() * value.kind().elt_size_in_bytes();
         parameters.all().map(|(_, _, value)| size(value)).sum()
@@ -42,14 +42,15 @@ fn bfloat16_weight_storage_gives_identical_logits() {
     for weight_id in decoder.linear_weights() {
         mixed.cast_to_product_kind(weight_id).unwrap();
     }
-    assert_eq!(logits(&mixed, &decoder), converted);
+    assert_eq!(logits(&mixed, &decoder), mixed_precision_logits);
     assert!(bytes(&mixed) < before * 6 / 10, "{} of {before}", bytes(&mixed));
     let largest = exact.iter().map(|v| v.abs()).fold(0.0, f32::max);
-    let max_error = exact.iter().zip(&converted).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
+    let max_error = exact.iter().zip(&mixed_precision_logits).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
     assert!(max_error > 0.0 && max_error < 0.05 * largest, "{max_error} of {largest}");
 }
 
-/// Covers several batches, several vocabulary chunks, and ties between logits.
+/// Covers several batches, several vocabulary chunks, and ties between logits (all logits are equal if `weight_scale`
+/// is 0).
 #[test]
 fn batched_losses_equal_per_text_losses() {
     const CONTEXT: usize = 12;
@@ -91,6 +92,7 @@ fn batched_losses_equal_per_text_losses() {
                 let target =
                     if position % 2 == 0 { best } else { (position * 5 + row as i64) % 29 };
                 let is_target = target_positions.contains(&position);
+                // As in PyTorch, a target of -100 excludes the position from the loss.
                 targets.push(if is_target { target } else { -100 });
                 if is_target {
                     nats -= log_probabilities.double_value(&[position, target]);

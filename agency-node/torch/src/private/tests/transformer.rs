@@ -83,6 +83,7 @@ fn per_person_decoder_sums_with_padding_match_the_naive_loop() {
     let padded = indices(&[7, 6], 2, 4).index_fill(1, &Tensor::from_slice(&[0i64]), 1).eq(0);
     let targets = targets.masked_fill(&padded, -100);
     let inputs = [indices(&[7, 6], 13, 2), targets];
+    // Four persons have 2, 1, 3 and 1 rows. The last argument lists the microbatch sizes to test.
     assert_matches_naive_by_person(&network, &p, &inputs, &[2, 1, 3, 1], &[7, 3, 5]);
 }
 
@@ -103,6 +104,8 @@ fn decoder_adapters_match_the_naive_loop() {
                 p.set(b, &values(&size, 9, kind)).unwrap();
             }
         }
+        // Each of the 2 blocks has two adapters on 8 x 8 matrices and one on a 12 x 8 matrix. An adapter of rank 2 has
+        // `2 * (inputs + outputs)` parameters.
         assert_eq!(p.dimension(), 2 * (2 * 2 * (8 + 8) + 2 * (12 + 8)));
         assert_matches_naive(&network, &p, &[indices(&[5, 6], 13, 2), indices(&[5, 6], 13, 3)]);
     }
@@ -125,6 +128,7 @@ fn trained_tied_embeddings_with_adapters_match_the_naive_loop() {
     let targets = Tensor::from_slice(&[0i64, -100, 2, 1, -100, -100]).view([2, 3]);
     let found = cross_entropy(&logits, &targets).unwrap();
     let wanted = logits.log_softmax(-1, None::<Kind>);
+    // In row 1, only position 0 (with target 1) counts, because the target -100 marks padding.
     let wanted = -wanted.double_value(&[1, 0, 1]);
     assert!((found.double_value(&[1]) - wanted).abs() < 1e-12);
 }

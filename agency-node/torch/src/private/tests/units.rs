@@ -26,7 +26,7 @@ fn every_operation_sums_a_persons_rows_before_clipping() {
         Ok(sine_loss(&image) + sine_loss(&words))
     });
     let inputs = [values(&[8, 1, 4, 4], 2, kind), indices(&[8, 3], 5, 3)];
-    assert_matches_naive_by_person(&network, &p, &inputs, &[1, 3, 2, 1, 1], &[8, 3, 2]);
+    let (rows_per_person, microbatch_sizes) = ([1, 3, 2, 1, 1], [8, 3, 2]); assert_matches_naive_by_person(&network, &p, &inputs, &rows_per_person, &microbatch_sizes);
 }
 
 fn classifier() -> (Parameters, models::EmbeddingClassifier, [Tensor; 2]) {
@@ -71,7 +71,8 @@ fn values_that_are_not_finite_add_exact_zeros() {
         let inputs = [images.shallow_clone(), labels.shallow_clone()];
         clipped_tensor_sum(&network, &p, (&inputs, None), 1.0, 6).unwrap()
     };
-    // For the expected sum, ignore the labels of rows 1 and 4, so that the other rows keep their positions.
+    // For the expected sum, give rows 1 and 4 the label -100, which the loss ignores, so that the other rows keep their
+    // positions.
     let masked_labels = labels.copy();
     for row in [1, 4] {
         let _ = masked_labels.select(0, row).fill_(-100);
@@ -98,6 +99,7 @@ fn a_person_with_one_bad_row_adds_exact_zeros() {
     let mut p = Parameters::new(Kind::Float, 1);
     let network = models::mlp(&mut p, &[4, 6, 3]).unwrap();
     let inputs = [values(&[5, 4], 2, Kind::Float), indices(&[5], 3, 3)];
+    // The three persons have 2, 2 and 1 rows, so row 1 belongs to the first person.
     let _ = inputs[0].select(0, 1).fill_(f64::NAN);
     let found = clipped_tensor_sum(&network, &p, (&inputs, Some(&[2, 2, 1])), 1.0, 5).unwrap();
     assert_eq!(found.non_finite, 1);

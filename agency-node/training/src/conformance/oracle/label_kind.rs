@@ -28,8 +28,8 @@ impl LabelKind {
         match self {
             Self::Number => (z - observed) * (z - observed) / 8.0,
             Self::Count => {
-                let log_rate = z + f64::from(label[1]);
-                log_rate.exp() - observed * log_rate
+                let log_expected_count = z + f64::from(label[1]);
+                log_expected_count.exp() - observed * log_expected_count
             }
             Self::Weighted(negative_weight) => {
                 let weight = if observed == 1.0 { 1.0 } else { negative_weight };

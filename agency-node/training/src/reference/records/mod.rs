@@ -39,6 +39,7 @@ pub(super) trait Network: Send + Sync {
 
     fn weights(&self, parameters: &[f32]) -> Self::Weights;
 
+    /// Allocates the buffers for one record's forward and backward pass.
     fn pass(&self) -> Self::Pass;
 
     /// [`Trainer::cache_status`].
@@ -95,6 +96,7 @@ pub(super) struct RecordTrainer<N: Network> {
 /// The buffers and counters of one thread.
 struct Worker<P> {
     pass: P,
+    /// The gradient of the current privacy unit or, in local SGD, of the current batch.
     unit_gradient: Gradient<f32>,
     sum: Gradient<f64>,
     /// Number of privacy units in the last microbatch that were left out because their gradient is not finite.

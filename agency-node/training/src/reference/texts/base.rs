@@ -1,5 +1,5 @@
-//! A frozen BERT-style encoder (Devlin et al. 2019), laid out for matrix products. It is loaded once and shared by all
-//! trainers of the process that use it.
+//! A frozen BERT-style encoder (Devlin et al. 2019), with its weights packed for fast matrix multiplication. It is
+//! loaded once and shared by all trainers of the process that use it.
 //!
 //! This module is independent of adapters.
 
@@ -45,6 +45,7 @@ pub(super) struct Block {
 pub(super) struct Base {
     /// Embeddings of tokens, positions and token types, row major; all tokens use token type 0.
     tables: [Vec<f32>; 3],
+    /// The layer normalisation of the summed embeddings.
     norm: Norm,
     pub(super) blocks: Vec<Block>,
     pub(super) width: usize,
@@ -117,7 +118,7 @@ impl Base {
             required_tensors.extend(norm(format!("{name}output.")));
         }
         let mut tensors = checkpoint::read(path, kind, &required_tensors)?.into_iter();
-        // `checkpoint::read` returns one tensor per request.
+        // `checkpoint::read` returns the tensors in the order of `required_tensors`.
         let mut next = || tensors.next().unwrap_or_default();
         let (words, mut positions) = (next(), next());
         positions.drain(..(position_offset * width).min(positions.len()));
@@ -145,8 +146,8 @@ impl Base {
     pub(super) fn embed(&self, tokens: &[u32], out: &mut Panels<f32>) {
         let (width, [words, positions, type_embedding]) = (self.width, &self.tables);
         out.resize(tokens.len(), width);
-        // Write the padding lanes too: a previous text may have left NaN there, and layer normalisation includes them
-        // in its row sums.
+        // Write the padding at the end of each row too: a previous text may have left NaN there, and layer
+        // normalisation includes the padding in its row sums.
         let mut row = vec![0.0; out.panel_count() * LANES];
         for (position, token) in tokens.iter().enumerate() {
             let word = &words[*token as usize * width..][..width];

@@ -129,13 +129,14 @@ impl BlockPass {
         let [queries, keys, values] = &mut self.projections;
         let heads = self.heads.len().max(1);
         for (index, head) in self.heads.iter_mut().enumerate() {
-            let width = self.attended_gradient.width() / heads;
+            let head_width = self.attended_gradient.width() / heads;
             let parts = [&mut *queries, &mut *keys, &mut *values];
-            head.backward(index, width, &self.attended_gradient, parts);
+            head.backward(index, head_width, &self.attended_gradient, parts);
         }
         if needs_input_gradient {
             gradient.copy_from(&self.middle_gradient);
         }
+        // `attended_gradient` is reused as the buffer for each projection's input gradient.
         for (index, part) in [QUERY, KEY, VALUE].into_iter().zip(&self.projections) {
             backward_layer(
                 index,

@@ -302,6 +302,8 @@ impl Norm {
 
     #[inline(always)]
     fn backward_rows<S: Simd>(&self, simd: S, state: &NormState, gradient: &mut Panels<f32>) {
+        // With n the normalised row and g the output gradient times the scale, the input gradient is
+        // `(g - mean(g) - n mean(g n)) * inverse_std`.
         let (count, width) = (gradient.panel_count(), gradient.width() as f32);
         for row in 0..gradient.rows() {
             let (mut sums, mut products) = ([0.0; LANES], [0.0; LANES]);
@@ -319,17 +321,17 @@ impl Norm {
                 }
             }
             let mean = simd.splat_f32s(sum_lanes(&sums) / width);
-            let product = simd.splat_f32s(-sum_lanes(&products) / width);
+            let negated_mean_product = simd.splat_f32s(-sum_lanes(&products) / width);
             let inverse_std = simd.splat_f32s(state.inverse_std[row]);
             for panel in 0..count {
                 let (derivatives, _) = S::as_mut_simd_f32s(gradient.lanes_mut(panel, row));
                 let (normalised, _) = S::as_simd_f32s(state.normalised.lanes(panel, row));
                 let (column_mask, _) = S::as_simd_f32s(self.column_mask.lanes(panel, 0));
                 for part in 0..derivatives.len() {
-                    let slope = simd.sub_f32s(derivatives[part], mean);
-                    let slope = simd.mul_add_e_f32s(normalised[part], product, slope);
+                    let derivative = simd.sub_f32s(derivatives[part], mean);
+                    let derivative = simd.mul_add_e_f32s(normalised[part], negated_mean_product, derivative);
                     derivatives[part] =
-                        simd.mul_f32s(simd.mul_f32s(slope, inverse_std), column_mask[part]);
+                        simd.mul_f32s(simd.mul_f32s(derivative, inverse_std), column_mask[part]);
                 }
             }
         }

@@ -89,6 +89,7 @@ struct Pass {
     logits: Panels<f32>,
     mean_gradient: Panels<f32>,
     output_gradient: Panels<f32>,
+    /// The logits as a flat vector. The backward pass overwrites them, and `logits`, with their gradient.
     output: Vec<f32>,
 }
 
@@ -104,6 +105,7 @@ impl TextClassifier {
                 let mut pass = BlockPass::default();
                 self.base.embed(tokens, &mut pass.input);
                 for block in &self.base.blocks[..self.frozen_blocks] {
+                    // None of a frozen block's six linear layers has an adapter.
                     pass.forward(block, self.base.heads, &[const { None }; 6]);
                     std::mem::swap(&mut pass.input, &mut pass.output);
                 }
@@ -232,8 +234,8 @@ impl Network for TextClassifier {
             row => softmax::gradient(row, label),
         }
         pass.logits.write_row(0, &pass.output);
-        let count = out.0.len().saturating_sub(2);
-        let (adapters, head) = out.0.split_at_mut(count);
+        let head_start = out.0.len().saturating_sub(2);
+        let (adapters, head) = out.0.split_at_mut(head_start);
         if let [weight, bias] = head {
             accumulate(&pass.logits, &pass.mean, 1, weight);
             bias.add_scaled(&pass.logits, 1.0);

@@ -4,7 +4,7 @@ use std::fs;
 
 use super::*;
 
-/// Creates a data directory whose database has one job. Every other file contains its own name.
+/// Creates a data directory whose database has one job. Each file except the database contains its own name.
 async fn populated_data_dir(path: &Path) -> DataDir {
     let dir = DataDir::new_unchecked(path);
     fs::create_dir_all(path).unwrap();
@@ -67,6 +67,7 @@ async fn a_damaged_backup_changes_nothing() {
     let file = root.path().join("b.tar");
     create(&dir, (&file, None), true, 7).await.unwrap();
     let intact_bytes = fs::read(&file).unwrap();
+    // Corrupt the archived database: `spec` is the text of the job that `populated_data_dir` submits.
     let at = intact_bytes.windows(4).rposition(|w| w == b"spec").unwrap();
     let mut flipped = intact_bytes.clone();
     flipped[at] ^= 1;
@@ -145,6 +146,7 @@ async fn a_changed_byte_anywhere_in_the_chain_leads_to_a_full_backup() {
         let why = full.why_full.unwrap();
         assert!(why.contains(damaged) && why.contains("damaged"), "{why}");
         next_backup(&dir, &folder, 4).await;
+        // The new chain consists of the full backup `3.tar` and the incremental backup `4.tar`.
         assert_eq!(verify(&folder.join("4.tar")).unwrap().len(), 2);
     }
 }
@@ -179,6 +181,7 @@ async fn a_backup_during_a_rotation_restores_both_authorities_unless_the_rotatio
         assert_eq!(authority_fingerprints(&restored_dir), (first, next));
     }
 
+    // End the rotation. Restoring the older backup must not bring back the retired certificate authority.
     authorities::retire(&dir).unwrap();
     fs::rename(dir.database(), path_of("old.db")).unwrap();
     restore(&path_of("keys.tar"), &dir, None).await.unwrap();

@@ -60,7 +60,7 @@ pub async fn check_exportable(
 }
 
 /// Checks that `next` may continue a job's model. That model must be exportable, or `next` must have the same gate, so
-/// that continuing cannot bypass it.
+/// that continuing cannot bypass the gate.
 ///
 /// # Errors
 /// [`OperationError::Refused`], or from the store.
@@ -166,6 +166,7 @@ fn refusal_message(id: &str, results: &Fairness) -> String {
         "(`aggregator fairness show` has the metrics, `aggregator model waive` allows the export)";
     let mut lines = results.lines();
     lines.retain(|criterion| criterion.verdict != Verdict::Pass);
+    // List failed criteria before inconclusive ones.
     lines.sort_by_key(|criterion| Reverse(criterion.verdict));
     if lines.is_empty() {
         return format!("job {id} ended before its fairness evaluation {advice}");

@@ -127,6 +127,7 @@ fn counts(group: &GroupFigure) -> anyhow::Result<[f64; 2]> {
     let GroupFigure { name, records, positives, figures } = group;
     let positives = positives.clamp(1.0, records.max(1.0));
     let negatives = (records - positives).max(1.0);
+    // `figures` omits a rate whose denominator, the negative or positive count, is indistinguishable from noise.
     for (metric, label, records) in [
         (Metric::FalsePositiveRate, "negative", negatives),
         (Metric::TruePositiveRate, "positive", positives),

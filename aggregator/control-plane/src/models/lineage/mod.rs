@@ -118,7 +118,8 @@ async fn load_report(store: &Store, job: StoredJob) -> Result<LineageReport, Ope
     Ok(LineageReport { id: job.id.clone(), lineage, given: exports })
 }
 
-/// Loads the current lineage of a job's model or answer, including its predecessors.
+/// Loads the current lineage of a job's model or answer, including the job's predecessors (the earlier jobs whose model
+/// it continues).
 ///
 /// # Errors
 /// [`OperationError::Refused`] if the job has no certified round, or the stored data is invalid.
@@ -202,7 +203,7 @@ async fn extend_lineage(
 }
 
 /// Returns the data that a lineage needs from a job's log and sums: the number of rounds that contributed to its model,
-/// and those in which each agency took part.
+/// and the rounds in which each agency took part.
 pub(super) async fn attendance_to_archive(
     store: &Store,
     job: &Job,

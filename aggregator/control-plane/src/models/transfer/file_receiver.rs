@@ -89,7 +89,7 @@ impl FileReceiver {
     pub async fn save_signed_release(mut self, out: &Path) -> anyhow::Result<()> {
         check_empty_folder(out)?;
         let staging_area = StagingArea::within(out)?;
-        // Any file name is safe, because the folder has nothing to overwrite.
+        // Any file name without a `/` is safe, because the folder has nothing to overwrite.
         let paths = self.stage(&staging_area, |path| !path.contains('/')).await?;
         staging_area.put_in_place(paths, out, SIGNATURE)
     }
@@ -328,6 +328,7 @@ mod tests {
             let model = chunk(MODEL, "bytes", None);
             receiver(vec![model, chunk("../bad", "x", None), chunk(last, "signed", None)])
         };
+        // This download fails, because it lacks the signature file.
         download("prov.json").save_signed_release(&out).await.unwrap_err();
         assert_eq!(names(&out), [""; 0]);
         download(SIGNATURE).save_signed_release(&out).await.unwrap();

@@ -133,6 +133,7 @@ mod tests {
     async fn store(folder: &std::path::Path, state: usize, sum: usize) -> Store {
         let store = Store::open(&folder.join("a.db")).await.unwrap();
         store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
+        // The period 251 is prime, so that misordered chunks break the pattern.
         let bytes = |length: usize| (0..length).map(|i| (i % 251) as u8).collect::<Vec<u8>>();
         let certified =
             Some(CertifiedState { round: 0, bytes: bytes(state), certificate: vec![1] });

@@ -42,7 +42,9 @@ pub(super) enum Attempt {
 pub(super) struct AdjustableSettings<'a> {
     request: &'a DraftRequest,
     scope: &'a Scope<'a>,
+    /// The published policy limits of the job's agencies.
     limits: Vec<Limits>,
+    /// The epsilon limits of the study and the project.
     allowances: Vec<Allowance>,
     pub(super) epsilon: Option<f64>,
     pub(super) delta: f64,
@@ -354,6 +356,8 @@ impl<'a> AdjustableSettings<'a> {
     /// Lowers the number of training rounds to the tightest limit that still allows at least one training round.
     /// Returns whether the number changed.
     fn shrink_rounds(&mut self, spec: &JobSpec, plan: &Plan) -> bool {
+        // `max_rounds` limits the rounds of all operations (`plan.rounds`), so the training rounds shrink in
+        // proportion.
         let scaled = |limits: &Limits| {
             u64::from(spec.training.rounds) * u64::from(limits.max_rounds) / u64::from(plan.rounds)
         };

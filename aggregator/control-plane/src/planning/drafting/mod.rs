@@ -60,7 +60,7 @@ pub struct DraftRequest {
     pub epsilon: Option<EpsilonTarget>,
     /// The only columns that may be features. An empty list allows all columns.
     pub columns: Vec<String>,
-    /// Whether records are held out to measure the model during training.
+    /// Whether records are held out to evaluate the model during training.
     pub learning_curve: bool,
     /// The model family. The default: trees.
     pub family: Option<String>,
@@ -84,7 +84,7 @@ pub struct Tuning {
     pub context: Option<u32>,
 }
 
-/// The constraints on a draft.
+/// The catalogue, project and study that constrain a draft.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Scope<'a> {
     /// The catalogue, or at least the dataset's entries.
@@ -146,7 +146,7 @@ pub fn write(
             Some((agency.to_owned(), refusal_at(status, agency, entry.card.as_ref())?))
         }));
     }
-    // The loop terminates, because each refused attempt excludes at least one more agency.
+    // The loop terminates, because each draft that agencies would refuse excludes at least one more agency.
     loop {
         match attempt(request, &Scope { entries: &entries, ..*scope }, &refusal_reasons, &mut *ask)?
         {

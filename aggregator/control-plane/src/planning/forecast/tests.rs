@@ -68,6 +68,7 @@ fn every_violated_limit_is_reported_once_with_its_agencies() {
         assert!(line.starts_with("at nih, doe: ") && line.contains(key), "{key}: {line}");
     }
     assert!(all.iter().all(|finding| finding.is_certain));
+    // While nih's node is disconnected, its findings are not certain.
     entries[0].report.away = true;
     assert!(forecast(&entries, &[]).iter().all(|one| one.is_certain == (one.agency == "doe")));
 }
@@ -82,6 +83,7 @@ fn study_overrun_is_certain_only_if_the_lower_bound_exceeds_the_limit() {
         let all = forecast(&[entry("nih", &generous())], &[study]);
         all.iter().map(|finding| finding.is_certain).collect()
     };
+    // The job's epsilon of 2 is far above the study's limit at all three agencies.
     assert_eq!(certainties(1.0, (0.0, 0.0)), [true; 3]);
     // Only nih has published its budget's delta, so only its finding is certain.
     assert_eq!(certainties(1.9, (0.0, 0.0)), [true, false, false]);
@@ -101,6 +103,7 @@ fn malformed_limits_count_as_none_and_newer_fields_are_ignored() {
         Limits::from_json(json.replacen('{', "{\"later\":1,", 1).as_bytes()),
         Some(generous())
     );
+    // The invalid limits have a terminal escape sequence, a remaining fraction above 1, or a negative delta.
     let escape = Limits { modes: vec!["\u{1b}[2J".into()], ..generous() };
     for invalid_limits in
         [escape, with_remaining(7.0, false), Limits { max_delta: -1.0, ..generous() }]

@@ -53,12 +53,13 @@ impl Choices {
         self.0.iter().filter(move |(field, _)| field == name).map(|(_, value)| value.as_str())
     }
 
-    /// Whether the form was filled in and sent, and not only opened through a link.
+    /// Whether the form was submitted, rather than opened through a link. A submitted form is recognised by its
+    /// `epsilon` field.
     pub fn is_sent(&self) -> bool {
         self.values("epsilon").next().is_some()
     }
 
-    /// Writes the job file.
+    /// Drafts the text of the job file.
     ///
     /// # Errors
     /// A validation error for one field (`job` if the choices do not match the dataset cards), or a store error.

@@ -17,7 +17,8 @@ use tributary_store::JobState;
 use crate::request::error::{FieldError, PortalError};
 use crate::request::visitor::Visitor;
 
-/// Serialises submissions, so that the second of two clicks finds the job of the first.
+/// Serialises submissions, so that a form that is submitted twice queues only one job: the second request finds the
+/// first request's job as a duplicate.
 static SUBMISSIONS: Mutex<()> = Mutex::const_new(());
 
 /// A job file as posted by a form, with the selected project and study.
@@ -129,7 +130,7 @@ async fn find_open_duplicate(
     for queued in open.iter().filter(|job| job.submitter == submitter && job.name == spec.name) {
         let stored = job_names::find_by_id(&view, &queued.id).await?;
         if stored.from_job.is_none()
-            && stored.spec().is_ok_and(|own| own.to_full_toml().ok() == text)
+            && stored.spec().is_ok_and(|stored_spec| stored_spec.to_full_toml().ok() == text)
         {
             return Ok(Some(queued.id.clone()));
         }
@@ -146,7 +147,7 @@ fn non_blank(text: &str) -> Option<&str> {
 fn attribute_to_field(field: &'static str) -> impl Fn(OperationError) -> PortalError {
     move |error| match error {
         OperationError::Store(_) => error.into(),
-        OperationError::InvalidField { field: own, problem, .. } if own == field => {
+        OperationError::InvalidField { field: invalid_field, problem, .. } if invalid_field == field => {
             FieldError::new(field, problem).into()
         }
         other => FieldError::new(field, other.to_string()).into(),

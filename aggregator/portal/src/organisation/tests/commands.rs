@@ -10,7 +10,8 @@ use tributary_transport::EnrolmentToken;
 
 use super::fixture::{Page, SignInFixture, WITH_SECRET};
 
-/// Starts a device flow and returns its code and secret.
+/// Starts a device flow and returns its code and secret. The machine name contains an HTML tag and a control character,
+/// which the confirmation page must sanitise.
 async fn begin(fixture: &SignInFixture) -> (String, String) {
     let begun = fixture.post("/connect/begin", "", "machine=%3Cb%3Edesk%1B").await;
     (
@@ -79,12 +80,14 @@ async fn wrong_codes_are_rate_limited_and_old_sessions_cannot_approve() {
     let old =
         StoredSession { member, since: now - 3600, ends_at: now + 3600, is_single_sign_on: true };
     fixture.store.put_session(&Secret::new("old").hash("session"), &old).await.unwrap();
+    // A user whose session began an hour ago is asked to sign in again.
     let again = enter_code(&fixture, "tributary-portal=old", &code, "allow").await;
     again.assert_contains("/sign-in?next=/connect&amp;role=researcher");
     enter_code(&fixture, &ada.session(), "1234", "").await.assert_contains("eight letters");
     for _ in 0..MAX_WRONG_CODES {
         assert_eq!(enter_code(&fixture, &ada.session(), "BBBB-BBBB", "allow").await.status(), 404);
     }
+    // The rate limit persists in the user's next session, where even the correct code is refused.
     let again = fixture.sign_in("", json!({})).await;
     assert_eq!(enter_code(&fixture, &again.session(), &code, "allow").await.status(), 429);
     poll(&fixture, &secret).await.assert_contains("\"waiting\"");

@@ -70,9 +70,9 @@ impl SignInFixture {
         Self { provider, store, actor: Actor::new(key, "test"), folder, config, portals }
     }
 
-    async fn send(&self, portal: usize, line: &str, cookie: &str, form: &str) -> Page {
+    async fn send(&self, portal: usize, method_and_path: &str, cookie: &str, form: &str) -> Page {
         let request = format!(
-            "{line} HTTP/1.1\r\nhost: x\r\ncookie: {cookie}\r\ncontent-length: {}\r\n\
+            "{method_and_path} HTTP/1.1\r\nhost: x\r\ncookie: {cookie}\r\ncontent-length: {}\r\n\
              content-type: application/x-www-form-urlencoded\r\n\r\n{form}",
             form.len()
         );
@@ -98,7 +98,8 @@ impl SignInFixture {
         self.send(1, &format!("GET /sign-in/back?{query}"), cookie, "").await
     }
 
-    /// Logs in at the provider, and returns the query string and cookie for the callback.
+    /// Logs in at the provider, and returns the query string and cookie for the callback. `params` and `changes` are as
+    /// in [`Self::sign_in`], and `sign` turns the claims into an ID token.
     pub async fn visit_provider(
         &self,
         params: &str,

@@ -20,7 +20,7 @@ async fn replayed_callback_is_redeemed_once_and_logging_is_throttled() {
     let _log =
         tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(file).finish());
     let (query, cookie) =
-        fixture.visit_provider("", &json!({}), |all| fixture.provider.key.sign(all)).await;
+        fixture.visit_provider("", &json!({}), |claims| fixture.provider.key.sign(claims)).await;
     let state = query.split_once('&').unwrap().1;
     for number in 0..3 * MAX_LOG_LINES {
         fixture.callback(&format!("error=noise&{state}"), &cookie).await.assert_refused("noise");
@@ -38,6 +38,7 @@ async fn replayed_callback_is_redeemed_once_and_logging_is_throttled() {
     let log = std::fs::read_to_string(path).unwrap();
     let lines = log.lines().filter(|line| line.contains("a sign-in failed"));
     assert_eq!(lines.filter(|line| line.contains("noise")).count() as u64, MAX_LOG_LINES, "{log}");
+    // The flood does not suppress the log line about a user whom the provider has authenticated.
     assert!(log.contains("guest-7"), "{log}");
 }
 

@@ -40,6 +40,7 @@ async fn user_is_identified_by_issuer_and_subject_not_by_name() {
     let fixture = SignInFixture::start(WITH_SECRET).await;
     let offer = Offer { dataset: "toy".to_owned(), records: 300, card: None };
     fixture.store.put_offers("nih", &[offer]).await.unwrap();
+    // The default claims describe Ada, whose subject is 1.
     let ada = fixture.sign_in("", json!({})).await;
     let study =
         "title = \"T\"\npurpose = \"P\"\ndataset = \"toy\"\nepsilon = 9\nuntil = \"2999-01-01\"";
@@ -75,6 +76,7 @@ async fn roles_follow_the_groups_and_a_revocation_holds_in_all() {
     let fixture = SignInFixture::start(WITH_SECRET).await;
     let claims_with_all_groups =
         |method: &str| json!({"groups": ["audit", "ops", "research"], "amr": [method]});
+    // The `amr` claim lists the authentication methods. The operator role needs multi-factor authentication.
     let researcher = fixture.sign_in("", claims_with_all_groups("pwd")).await;
     researcher.assert_contains("You do not have the operator role");
     assert!(researcher.member().starts_with("researcher/") && !researcher.0.contains("refresh:"));
@@ -92,6 +94,7 @@ async fn roles_follow_the_groups_and_a_revocation_holds_in_all() {
         .await
         .assert_refused("Operators have to");
 
+    // The default claims have only the group `research`, so this sign-in ends the operator and auditor roles.
     fixture.sign_in("", json!({})).await.session();
     assert_eq!(fixture.get("/jobs", &operator.session()).await.status(), 401);
     assert_eq!(fixture.get("/jobs", &researcher.session()).await.status(), 200);

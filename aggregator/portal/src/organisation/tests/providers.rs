@@ -37,6 +37,7 @@ async fn groups_come_from_user_info_if_the_token_has_none() {
     sign_in_with_userinfo(StatusCode::OK, fixture.provider.key.sign(&info)).await.session();
     let other = json!({"sub": "2", "groups": ["research"]}).to_string();
     sign_in_with_userinfo(StatusCode::OK, other).await.assert_refused("another person");
+    // This response is signed with a forged key that has the ID of the provider's key.
     sign_in_with_userinfo(StatusCode::OK, Key::new("first").sign(&info))
         .await
         .assert_refused("neither JSON nor signed");
@@ -59,6 +60,8 @@ async fn groups_come_from_user_info_if_the_token_has_none() {
 
 #[tokio::test]
 async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level() {
+    // The claim `acr` is the assurance level, and `hd` is the user's domain. `people` maps subjects and email addresses
+    // to roles.
     let settings = "acr_values = \"level-2 level-3\"\nrequired_claims = { hd = [\"example.gov\"] }\n\
                     people = { 7 = \"auditor\", \"sub:8@idp\" = \"auditor\", \"Ada@example.gov\" = \"researcher\" }";
     let fixture = SignInFixture::start(&format!("{WITH_SECRET}\n{settings}")).await;
@@ -148,6 +151,8 @@ async fn a_logout_token_of_the_provider_ends_the_sessions_of_its_subject() {
     let fixture = SignInFixture::start(WITH_SECRET).await;
     let (ada, bob) =
         (fixture.sign_in("", json!({})).await, fixture.sign_in("", json!({"sub": "2"})).await);
+    // Posts a logout token for Ada (subject 1) with `claim` set to `value`, and returns the HTTP status. Setting `jti`,
+    // the token's ID, leaves the claims valid.
     let post = async |key: &Key, claim: &str, value: Value| {
         let mut claims = json!({
             "iss": fixture.provider.issuer, "aud": "tributary", "sub": "1", "iat": unix_now(), "exp": unix_now() + 120,

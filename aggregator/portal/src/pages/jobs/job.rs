@@ -60,8 +60,8 @@ pub async fn page(
     });
     let (job, status, metrics, fairness_results) = loaded.await??;
     let (spec, is_query) = (job.spec(), job.is_known_query());
-    let is_open = matches!(status.state, JobState::Waiting | JobState::Training);
-    let awaits_curve = is_open && spec.as_ref().is_ok_and(|spec| spec.evaluation.is_some());
+    let is_unfinished = matches!(status.state, JobState::Waiting | JobState::Training);
+    let awaits_curve = is_unfinished && spec.as_ref().is_ok_and(|spec| spec.evaluation.is_some());
     let cancel = html! {
         @if may_cancel(&visitor, &job) {
             form action={ "/jobs/" (status.id) "/cancel" } { button type="submit" { "Cancel this job" } }

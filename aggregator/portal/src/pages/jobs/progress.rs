@@ -71,7 +71,7 @@ pub fn section(job: &JobStatus, metrics: Option<&JobMetrics>, is_query: bool) ->
     };
     let stages: Vec<(&str, Step)> = names.into_iter().zip((0..).map(step)).collect();
     let mut label = format!("{done} of {total_rounds} rounds are certified");
-    // No estimate is possible while the job is stalled or lacks an agency.
+    // No estimate is possible while the job is stalled, or while an agency is disconnected or defers the job.
     let is_progressing = job.state == JobState::Training
         && !job.stalled
         && job.missing.is_empty()
@@ -114,12 +114,12 @@ pub fn agencies(names: &[String], job: &JobStatus, metrics: Option<&JobMetrics>)
     all.sort_by_key(|(_, status)| !matches!(status, Some((Tone::Waiting | Tone::Failure, _))));
     let rounds = metrics.map_or(0, |metrics| metrics.spent.len()).max(job.round as usize);
     let row = |(name, status): &(&String, Option<(Tone, String)>)| {
-        let round_count =
+        let rounds_contributed =
             metrics.map(|metrics| metrics.rounds_by_agency.get(*name).copied().unwrap_or(0));
-        let round_count =
-            round_count.map(|round_count| format!("{round_count} of {rounds}")).unwrap_or_default();
+        let rounds_contributed =
+            rounds_contributed.map(|rounds_contributed| format!("{rounds_contributed} of {rounds}")).unwrap_or_default();
         let mut cells = vec![nowrap(name)];
-        cells.extend((rounds > 0).then(|| html! { (round_count) }));
+        cells.extend((rounds > 0).then(|| html! { (rounds_contributed) }));
         cells.push(status.as_ref().map(|(tone, label)| badge(*tone, label)).unwrap_or_default());
         cells
     };

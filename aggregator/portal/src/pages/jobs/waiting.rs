@@ -9,7 +9,8 @@ use tributary_store::JobState;
 use tributary_wire::reasons::{PauseReason, WaitReason};
 use tributary_wire::session::RefusalCode;
 
-/// Maximum number of agencies named in one sentence. The table of agencies lists all of them.
+/// Maximum number of agencies named in one sentence, and of free-text deferral reasons shown. The table of agencies
+/// lists every agency.
 const MAX_NAMES: usize = 12;
 
 /// The section for an open job, followed by `actions`; empty for a job that is over.

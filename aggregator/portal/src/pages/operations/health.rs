@@ -13,9 +13,9 @@ use tributary_wire::reasons::{PauseReason, WaitReason};
 use super::members::{MAX_ROWS, omitted};
 use crate::content::operations::{AgencyState, Operations};
 
-/// A certificate in the last third of its lifetime is listed when it expires within this many days, or earlier if its
-/// renewal is due. Without the restriction to the last third, every member's default 30-day certificate would always be
-/// listed.
+/// A certificate in the last third of its lifetime (`Expiry::is_old`) is listed when it expires within this many days,
+/// or earlier if its renewal is due. Without the restriction to the last third, every member's default 30-day
+/// certificate would always be listed.
 const LISTED_DAYS: i64 = 30;
 
 /// Maximum number of names in one sentence.
@@ -159,7 +159,7 @@ pub fn versions(state: &Operations) -> Markup {
     }));
     let lines: Vec<_> = lines.iter().map(|(what, version)| (what.as_str(), version)).collect();
     let is_older =
-        |agency: &&AgencyState| agency.manifest_version.is_some_and(|own| own < MANIFEST_VERSION);
+        |agency: &&AgencyState| agency.manifest_version.is_some_and(|node_version| node_version < MANIFEST_VERSION);
     let older = state.agencies.iter().filter(is_older).map(|agency| agency.report.agency.as_str());
     html! {
         section {

@@ -57,10 +57,10 @@ pub fn agencies(all: &[AgencyState], search: &str) -> Markup {
 
 /// Renders the people whose role, name, full name or organisation contains `search`, current role holders first.
 pub fn people(all: &[PersonState], search: &str) -> Markup {
-    let fits = |person: &&PersonState| {
+    let matches_search = |person: &&PersonState| {
         person.member.contains(search) || person.description.to_lowercase().contains(search)
     };
-    let mut found: Vec<_> = all.iter().filter(fits).collect();
+    let mut found: Vec<_> = all.iter().filter(matches_search).collect();
     found.sort_by_key(|person| person.access != Access::Enrolled);
     let row = |person: &&PersonState| {
         let (tone, state) = match person.access {
@@ -92,10 +92,10 @@ pub fn people(all: &[PersonState], search: &str) -> Markup {
 
 /// Renders the projects whose name or title contains `search`, open ones first.
 pub fn projects(all: &[ProjectStatus], search: &str) -> Markup {
-    let fits = |status: &&ProjectStatus| {
+    let matches_search = |status: &&ProjectStatus| {
         status.name().contains(search) || status.project.title.to_lowercase().contains(search)
     };
-    let mut found: Vec<_> = all.iter().filter(fits).collect();
+    let mut found: Vec<_> = all.iter().filter(matches_search).collect();
     found.sort_by_key(|status| status.is_over);
     let row = |status: &&ProjectStatus| {
         let (name, project) = (status.name(), &status.project);

@@ -7,7 +7,8 @@ use tributary_sql::show::{self, Cells, Heading};
 
 use crate::content::query_form::NewQuery;
 
-/// Renders the data that leaves each agency, the privacy cost, the expected accuracy and the omitted agencies.
+/// Renders a description of the data that leaves each agency, the privacy cost, the expected accuracy and the omitted
+/// agencies.
 pub fn costs(new_query: &NewQuery) -> Markup {
     let NewQuery { spec, forecast, omitted, warnings } = new_query;
     html! {
@@ -30,8 +31,8 @@ pub fn cells(caption: &str, cells: &Cells) -> Markup {
         None => column.text.clone(),
     });
     let is_text_column = |column: &Heading| column.is_text && column.interval_of.is_none();
-    let first = cells.columns.iter().position(|column| !is_text_column(column));
-    let numbers = first.unwrap_or(cells.columns.len())..cells.columns.len();
+    let first_numeric_column = cells.columns.iter().position(|column| !is_text_column(column));
+    let numbers = first_numeric_column.unwrap_or(cells.columns.len())..cells.columns.len();
     let table = Table::new_text(caption, headings).rows(cells.rows.iter());
     scrolling(caption, &html! { (Table { numeric_columns: numbers, ..table }) })
 }

@@ -13,6 +13,7 @@ use crate::request::visitor::Visitor;
 
 /// Whether the study is open and the visitor may close it.
 pub fn may_close(visitor: &Visitor, study: &StudyStatus) -> bool {
+    // `required_owner` returns `None` for a member who may act on other users' work.
     let is_operator = visitor.member().is_some_and(|member| required_owner(member).is_none());
     !study.is_over
         && (is_operator || visitor.owns(&study.submitter))

@@ -29,6 +29,7 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
         Ok::<_, OperationError>((study, jobs))
     });
     let (study, jobs) = loaded.await??;
+    // `approved()` lists the agencies that have approved the study, and `/ask` is the query form.
     let may_submit = !study.is_over
         && !study.approved().is_empty()
         && visitor.owns(&study.submitter)

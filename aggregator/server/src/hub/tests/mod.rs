@@ -286,6 +286,7 @@ impl HubFixture {
     }
 }
 
+/// Creates a hub whose timeouts are all 60 seconds, so that a test triggers one by advancing the time by 61 seconds.
 fn hub(store: Store, identity: &Arc<Identity>) -> Hub {
     let timeouts = Timeouts { gather: 60_000, step: 60_000, train: 60_000, rejoin: 60_000 };
     Hub::new(store, identity.clone(), timeouts, Capacity::default())
@@ -531,7 +532,8 @@ async fn queries_awaiting_approval_survive_a_restart() {
     assert_eq!(fixture.state("next").await.0, JobState::Training);
 }
 
-/// `MAX_WAITING_QUERIES` must hold after a restart too, because agencies refuse any further query as busy.
+/// `MAX_WAITING_QUERIES` must hold after a restart too, because agencies refuse any further query as busy. The limit
+/// does not count the one query that occupies the query slot.
 #[tokio::test]
 async fn waiting_query_limit_holds_across_a_restart() {
     let (mut fixture, _, mut newest) = HubFixture::with_query_awaiting_approval().await;
@@ -606,6 +608,7 @@ async fn a_job_waits_for_agencies_that_are_busy_with_an_older_one_however_long_t
         for agency in 0..AGENCIES.len() {
             fixture.refuse(agency, second, RefusalCode::Busy).await;
         }
+        // The three advances together exceed the 60-second timeout for acceptance.
         fixture.hub.jobs[1].send(Command::AdvanceClock(Duration::from_secs(40)));
         fixture.hub.last_busy_retry -= Duration::from_secs(61);
         fixture.tick().await;
@@ -617,6 +620,7 @@ async fn a_job_waits_for_agencies_that_are_busy_with_an_older_one_however_long_t
 #[tokio::test]
 async fn a_job_waits_until_its_estimated_memory_is_free() {
     let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
+    // Limit the jobs' memory to 1 MiB.
     fixture.hub.limits = Limits::new(None, std::num::NonZeroU64::new(1));
     fixture.cancel("short").await;
     fixture.refuse(0, training_job, RefusalCode::NotApproved).await;

@@ -1,5 +1,5 @@
 //! Tests of job ranks in offers, and of deadlocks at nodes that ignore the rank. The rank tells a node which job may
-//! reserve privacy budget and a training slot first.
+//! reserve privacy budget and a training slot first: the job with the lower rank.
 
 use super::*;
 
@@ -8,6 +8,7 @@ use super::*;
 /// and the younger job (`second`).
 async fn deadlocked_jobs() -> (HubFixture, [u8; 32], [u8; 32]) {
     let (mut fixture, older, _) = HubFixture::with_training_and_query().await;
+    // `short` is the fixture's query, which these tests do not need.
     fixture.cancel("short").await;
     fixture.refuse(4, older, RefusalCode::NotApproved).await;
     fixture.take_frames();
@@ -62,6 +63,7 @@ async fn no_job_ends_if_a_node_releases_its_reservation() {
     let (mut fixture, older, younger) = deadlocked_jobs().await;
     fixture.tick().await;
     fixture.refuse(0, younger, RefusalCode::Busy).await;
+    // The second agency withdraws its acceptance of the younger job, and accepts the older job instead.
     fixture.refuse(1, younger, RefusalCode::Busy).await;
     fixture.answer(1, older, JobDecision::Accepted).await;
     fixture.tick().await;

@@ -11,8 +11,8 @@ use crate::descriptive::groups::assumed_weight;
 use crate::descriptive::totals::Cell;
 use crate::{Forecast, Report};
 
-/// Runs the estimator on hypothetical groups in which half of the records have the event, spread evenly over the time
-/// intervals.
+/// Runs the Kaplan-Meier estimator on hypothetical groups in which half of the records have the event, spread evenly
+/// over the time intervals.
 pub(super) fn report(survival: &Survival, forecast: &Forecast) -> Result<Report> {
     let context = &forecast.context;
     let ends = survival.interval_ends(context)?;
@@ -22,6 +22,8 @@ pub(super) fn report(survival: &Survival, forecast: &Forecast) -> Result<Report>
         let cell =
             |count: f64| Cell { sum: count * weight, squared_weight_sum: count * weight * weight };
         let censored = |index: usize| if index + 1 == ends.len() { records / 2.0 } else { 0.0 };
+        // Each interval has three cells: its events, and the observed and the unobserved fractions of the interval
+        // summed over its censored records. All censoring is at the end of the last interval.
         let cells = (0..ends.len())
             .flat_map(|index| [records / 2.0 / ends.len() as f64, censored(index), 0.0].map(cell));
         let points =

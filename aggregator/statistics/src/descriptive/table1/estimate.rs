@@ -65,6 +65,8 @@ impl Moments {
         // 2x² - 1.
         let (mean, chebyshev, half_range) =
             (first.sum / count, second.sum / count, (max - min) / 2.0);
+        // Kish's effective sample size is the squared sum of the survey weights divided by the sum of their squares.
+        // Without noise, the variance is undefined (NaN) for a single record.
         let inverse_effective_size = squared_weights / (count * count);
         let bessel_correction = if noise > 0.0 {
             1.0
@@ -99,8 +101,10 @@ impl Moments {
             // Fall back to the moments of a normal distribution.
             (2.0 * variance * variance * squared_weights, 0.0)
         };
+        // `2 mean² - chebyshev / 2` is `count` times the derivative of the variance with respect to the count.
         let count_noise_effect = (2.0 * mean * mean - chebyshev / 2.0) * count_noise;
         Some(Self {
+            // Round an exact count to remove floating-point error.
             count: if noise > 0.0 { count } else { (count * 1e4).round() / 1e4 },
             mean: min + half_range * (1.0 + mean.clamp(-1.0, 1.0)),
             variance: half_range

@@ -19,6 +19,7 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
     let noise = forecast.noise / summary.encoding(context)?.scale;
     let (weight, weight_note) = assumed_weight(summary.weight.as_deref(), context);
     let records = (forecast.rows as f64 / count_groups(&summary.groups, context)? as f64).round();
+    // Returns the weighted sums over the group of a quantity whose mean per record is `share`.
     let cell = |share: f64| Cell {
         sum: share * records * weight,
         squared_weight_sum: share * records * weight * weight,
@@ -27,7 +28,8 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
     for characteristic in &summary.characteristics {
         let (statistic, variance) = match characteristic {
             Characteristic::Number { min, max, .. } => {
-                // Values are scaled to `[-1, 1]`, where the assumed mean is -0.5.
+                // Values are scaled to `[-1, 1]`, where the assumed mean is -0.5. The other four cells, for the higher
+                // moments and the missing values, are zero.
                 let moments = Moments::new(
                     cell(1.0),
                     [-0.5, 0.0, 0.0, 0.0, 0.0].map(cell),

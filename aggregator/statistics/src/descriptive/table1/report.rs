@@ -187,7 +187,8 @@ fn formatted_rows(statistics: &Table1Statistics) -> Vec<Vec<String>> {
     rows
 }
 
-/// Formats a count, or a one-sided 97.5 % upper bound if the count is withheld.
+/// Formats a count, or a one-sided 97.5 % upper bound if the count is withheld. A count is withheld if it is below
+/// `MIN_COUNT_DEVIATIONS` times `group.noise`, the standard deviation of its noise.
 fn format_count_or_bound(count: Option<f64>, group: &Group) -> String {
     count.map_or_else(
         || format!("<{}", format_count(((MIN_COUNT_DEVIATIONS + Z_95) * group.noise).ceil())),

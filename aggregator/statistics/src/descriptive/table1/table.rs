@@ -63,7 +63,7 @@ pub(super) struct CharacteristicBlock {
 
 /// The whole table.
 pub(super) struct Table1Statistics {
-    /// All records, followed by the groups.
+    /// The overall group, which covers all records, followed by the individual groups.
     pub(super) groups: Vec<Group>,
     pub(super) blocks: Vec<CharacteristicBlock>,
     /// The number of records whose group is missing or not listed, if it is clearly above 0.
@@ -143,13 +143,13 @@ impl Group {
     }
 }
 
-/// Returns a count, or `None` if it is indistinguishable from noise.
+/// Returns a rounded count, or `None` if it is indistinguishable from noise with the standard deviation `noise`.
 fn count_above_noise(count: f64, noise: f64) -> Option<f64> {
     (count >= MIN_COUNT_DEVIATIONS * noise)
         .then(|| if noise > 0.0 { round_float_error(count) } else { (count * 1e4).round() / 1e4 })
 }
 
-/// Compares every pair of the groups that are shown.
+/// Compares every pair of groups whose sizes are distinguishable from noise. The overall group at index 0 is skipped.
 fn compare_pairs(
     groups: &[Group],
     compare: impl Fn(usize, usize) -> Difference,

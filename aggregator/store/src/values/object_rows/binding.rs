@@ -37,7 +37,7 @@ impl Store {
     /// Checks that the configured object store, or the absence of one, matches the state. Changes nothing.
     ///
     /// An unreachable object store is an error only if the database records a different location. Otherwise the failure
-    /// is returned as a warning. Nothing is written to the object store before the check has succeeded.
+    /// is returned as `Ok(Some(warning))`. Nothing is written to the object store before the check has succeeded.
     ///
     /// # Errors
     /// Fails if the object store does not match the state, or on a database error.

@@ -16,6 +16,7 @@ fn sum_commit(round: u32) -> Commit {
     Commit { sum: Some((round, vec![round as u8])), ..Commit::default() }
 }
 
+/// Returns the path of the object that holds the one-byte sum of `sum_commit(round)`.
 fn object_path(store: &Store, round: u8) -> PathBuf {
     Path::new(&store.objects_location().unwrap()).join(hex::encode(object_name(&[round])))
 }
@@ -112,6 +113,7 @@ async fn adopting_a_store_records_what_it_lacks_and_retires_the_earlier_one() {
         assert_refused(&with_object_folder(&base_store, &dir.path().join("right")).await, "marker")
             .await;
 
+        // Restore the sum of round 0 and corrupt that of round 2. The sum of round 1 stays missing.
         fs::write(object_path(&adopted_store, 0), [0]).unwrap();
         fs::write(object_path(&adopted_store, 2), [9]).unwrap();
         assert_eq!(adopted_store.verify_objects(None).await.unwrap(), 3);

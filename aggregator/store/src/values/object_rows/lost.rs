@@ -128,6 +128,8 @@ impl Store {
         };
         let read = objects.read(&object.name, object.size).await;
         if matches!(read, Err(StoreError::BadObject { .. })) && !object.is_lost {
+            // Confirm that the object store belongs to this database: in a wrong or unmounted store, every object would
+            // appear lost.
             self.confirm_objects(objects).await?;
         }
         read

@@ -100,6 +100,7 @@ fn create(path: &Path) -> Result<(), String> {
     let pem = encode_pem("PRIVATE KEY", document.as_ref());
     let temporary = tributary_files::with_suffix(path, &format!(".{}", std::process::id()));
     tributary_files::save(&temporary, pem.as_bytes(), true).map_err(|error| error.to_string())?;
+    // Unlike a rename, a hard link fails if the key file already exists.
     let linked = std::fs::hard_link(&temporary, path);
     let removed = std::fs::remove_file(&temporary);
     match linked {
@@ -180,8 +181,8 @@ mod tests {
         std::fs::set_permissions(&path, mode(0o644)).unwrap();
         let error = ReleaseKey::load_or_create(&path).unwrap_err().to_string();
         assert!(error.contains("release-key.pem") && error.contains("chmod 600"), "{error}");
-        let another = rcgen::KeyPair::generate().unwrap().serialize_pem();
-        std::fs::write(&path, another).unwrap();
+        let p256_key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+        std::fs::write(&path, p256_key).unwrap();
         std::fs::set_permissions(&path, mode(0o600)).unwrap();
         let error = ReleaseKey::load_or_create(&path).unwrap_err().to_string();
         assert!(error.contains("no ECDSA P-384 key"), "{error}");

@@ -132,7 +132,7 @@ async fn only_whole_log_targets_get_history_and_all_resume_from_cursors() {
 
 #[cfg(unix)]
 #[tokio::test]
-async fn a_target_that_fails_or_hangs_holds_up_no_other_and_misses_nothing() {
+async fn failing_or_hanging_target_blocks_no_other_target_and_misses_no_event() {
     let (dir, log) = (tempfile::tempdir().unwrap(), InMemoryLog::default());
     let (dir, mut set) = (dir.path(), MetricSet::new("t"));
     let metrics = FollowMetrics::new(&mut set);
@@ -141,6 +141,7 @@ async fn a_target_that_fails_or_hangs_holds_up_no_other_and_misses_nothing() {
             format!("cd \"$0\" && {script} && printf '%s\\n' \"$TRIBUTARY_NOTICE_TEXT\" >> {name}");
         json!({ "to": "command:/bin/sh", "name": name, "arguments": ["-c", script, dir] })
     };
+    // The targets `hangs` and `fails` recover once the file `mended` exists.
     let hangs = program("hangs", "while [ -d \"$0\" ] && [ ! -e mended ]; do sleep 0.05; done");
     let all = json!([hangs, program("fails", "[ -e mended ]"), program("works", "cat > input")]);
     let _follower = log.follow(dir, all, &metrics).await;
@@ -168,6 +169,7 @@ async fn a_target_that_fails_or_hangs_holds_up_no_other_and_misses_nothing() {
     .await;
     let input: Value = serde_json::from_str(&lines(&dir.join("input"))[0]).unwrap();
     assert!(input["kind"] == "waits" && input["entry"]["sequence"] == 1, "{input}");
+    // The shell commands in the first event's text were not executed.
     assert!(!dir.join("shell").exists());
 }
 
@@ -236,7 +238,8 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
 #[test]
 fn certificate_expires_soon_when_renewal_is_overdue() {
     let day = |days: u64| std::time::UNIX_EPOCH + Duration::from_secs(days * 24 * 3600);
-    // The certificate is issued on day 0. `ends` is the day on which it expires, and `now` is the current day.
+    // The certificate is issued on day 0. `ends` is the day on which it expires, and `now` is the current day. It
+    // expires soon if it is in both its last week and the last quarter of its lifetime.
     for (ends, now, expected) in
         [(365, 357, false), (365, 359, true), (365, 366, false), (12, 8, false), (12, 10, true)]
     {

@@ -103,6 +103,7 @@ async fn unknown_recipient_or_full_mailbox_does_not_block_other_recipients() {
     let config = mail(&server, "left@x.example,full@x.example,ada@x.example");
     let fixture = Fixture::start(config, &["notice-1"]).await;
     fixture.wait_for_failure().await;
+    // The target does not subscribe to these 300 entries, which move `notice-2` into a later batch of the audit log.
     (0..300).for_each(|_| fixture.log.add("failed", "not wanted"));
     fixture.log.add("waits", "notice-2");
     wait_until("the working recipient has both notifications", || {
@@ -111,6 +112,7 @@ async fn unknown_recipient_or_full_mailbox_does_not_block_other_recipients() {
     .await;
     assert_eq!(fixture.log.cursor("t"), Some(0), "a restart must not lose the deferred mail");
     is_full.store(false, Ordering::SeqCst);
+    // Both notifications count as dropped, because the unknown recipient `left` is refused permanently.
     assert_eq!(fixture.finish().await, 2);
     for recipient in ["ada@x.example", "full@x.example"] {
         assert_eq!(mailbox(&server, recipient), ["notice-1", "notice-2"], "{recipient}");
@@ -300,6 +302,7 @@ async fn a_collector_gets_no_refused_record_again_and_rejections_are_counted() {
         log.add_at(&format!("2026-01-01T0{hour}:00:00Z"), "waits", text);
     }
     let config = json!({ "to": format!("otlp+http://{}", server.address) });
+    // The two `old` records and the one record that the partial success rejects are dropped.
     assert_eq!(Fixture::with_log(config, log).await.finish().await, 3);
     let requests: Vec<String> =
         server.received().iter().map(|request| log_records(&request.body).join(" ")).collect();
@@ -373,6 +376,7 @@ async fn syslog_socket_uses_rfc3164_and_drops_oversized_messages() {
     let length = socket.recv(&mut buffer).unwrap();
     assert_eq!(
         &buffer[..length],
+        // The syslog priority 29 is the facility `daemon` (3) times 8, plus the severity `notice` (5).
         format!("<29>tributary-node[{}]: short", std::process::id()).as_bytes()
     );
 }

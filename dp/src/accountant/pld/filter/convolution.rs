@@ -14,7 +14,8 @@ use crate::accountant::functions::{exp, exp_m1, ln, ln_1p, power_of_two_below};
 /// The resolution at which loss distributions are discretised.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct GridResolution {
-    /// Maximum number of grid points for one release. For any job, no distribution grows beyond twice this number.
+    /// The grid size, in points, that limits how finely one release is discretised. [`self_compose`] coarsens the grid
+    /// when a repeatedly squared distribution exceeds this size.
     points: f64,
     /// A sufficiently fine grid spacing, in standard deviations of the privacy loss. Discretisation adds a sixth of the
     /// squared spacing to the variance of each release's loss.
@@ -77,27 +78,29 @@ pub(super) fn release_loss(
             Direction::Remove => (l, 1.0),
             Direction::Add => (-l, exp(l)),
         };
-        let odds = exp_m1(removal_loss) / q;
-        if odds <= -1.0 {
+        let exp_m1_g = exp_m1(removal_loss) / q;
+        if exp_m1_g <= -1.0 {
             return 0.0;
         }
-        let g = if odds < 1e200 { ln_1p(odds) } else { removal_loss - ln(q) };
+        let g = if exp_m1_g < 1e200 { ln_1p(exp_m1_g) } else { removal_loss - ln(q) };
         factor * q * exp(g.min(0.0)) * hockey_stick(mu, g.abs()).high * (1.0 + ROUNDING_MARGIN)
     };
     let first = (low / step).floor() as i64 - 1;
     let last = (high / step).ceil() as i64 + 1;
     let heights: Vec<f64> = (first..=last).map(|index| excess(index as f64 * step)).collect();
+    // The mass at a grid point `l` is the change in the curve's slope there, with both slopes multiplied by `exp(l)`.
+    // `up` and `down` are the distances in `exp(l)` to the next and the previous point, divided by `exp(l)`.
     let (up, down) = (exp_m1(step), -exp_m1(-step));
     let mut mass = Vec::with_capacity(heights.len());
     let mut previous_height = None;
     for (index, (position, height)) in (first..).zip(heights.iter().enumerate()) {
-        let rise = heights.get(position + 1).map_or(0.0, |next| (next - height) / up);
+        let right_slope = heights.get(position + 1).map_or(0.0, |next| (next - height) / up);
         // Below the first grid point, the chord ends at `exp(l) = 0`.
-        let fall = previous_height
+        let left_slope = previous_height
             .map_or(*height, |previous_height: f64| (height - previous_height) / down);
         // `heights` omits the curve of a zero-loss mechanism, which contributes a unit mass at loss 0.
         let kink = if index == 0 { 1.0 } else { 0.0 };
-        mass.push((kink + rise - fall).max(0.0));
+        mass.push((kink + right_slope - left_slope).max(0.0));
         previous_height = Some(*height);
     }
     LossGrid { step, first, mass, infinity: heights.last().map_or(1.0, |last| last.max(tail_mass)) }

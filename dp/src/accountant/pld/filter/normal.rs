@@ -117,6 +117,7 @@ impl PrivacyProfile {
     pub fn new(limit: &GaussianLimit, amount: f64) -> Self {
         let GaussianLimit { decay, .. } = *limit;
         let (rate, t) = (limit.leak * amount, 0.75 * decay);
+        // This is m, the moment generating function of a jump at t.
         let moment = 4.0 * (decay + 1.0) / (1.75 * decay + 1.0);
         Self {
             mu: amount.max(0.0).sqrt(),
@@ -181,7 +182,7 @@ fn normal_tail(x: f64) -> f64 {
 fn scaled_tail(x: f64) -> f64 {
     let a = x * FRAC_1_SQRT_2;
     let square = a * a;
-    let sum: f64 = POINTS.iter().map(|(t, weight)| weight / (t + square)).sum();
+    let sum: f64 = POINTS.iter().map(|(t_squared, weight)| weight / (t_squared + square)).sum();
     let rule = SPACING * a / PI * sum;
     // Correct for the poles of the integrand when they lie within `pi / h` of the real axis.
     if a < PI / SPACING {
@@ -233,7 +234,7 @@ mod tests {
         (-10_000..=10_000).map(term).sum()
     }
 
-    /// The mean of a curve over a jump.
+    /// The mean of a curve over the privacy loss of one jump with decay rate `d`.
     fn mean_over_jump(d: f64, curve: impl Fn(f64) -> f64) -> f64 {
         let term = |i: i32| {
             let loss = (f64::from(i) + 0.5) * 1e-3;
@@ -246,8 +247,8 @@ mod tests {
     #[test]
     fn jump_excess_bounds_contain_the_numerical_integral() {
         for epsilon in [-1.0, 0.0, 0.7, 2.5] {
-            let plain = |e: f64| hockey_stick(0.8_f64.sqrt(), e).high;
-            let exact = mean_over_jump(3.0, |loss| plain(epsilon - loss)) - plain(epsilon);
+            let gaussian_curve = |e: f64| hockey_stick(0.8_f64.sqrt(), e).high;
+            let exact = mean_over_jump(3.0, |loss| gaussian_curve(epsilon - loss)) - gaussian_curve(epsilon);
             let profile = PrivacyProfile::new(&LIMIT, 0.8);
             let Bounds { low, high } =
                 profile.jump_excess_bounds(&Tails::new(profile.mu, epsilon), epsilon);
@@ -273,8 +274,8 @@ mod tests {
                     // Gaussian quadrature with three points.
                     (z(-3_f64.sqrt()) + 4.0 * z(0.0) + z(3_f64.sqrt())) / 6.0
                 });
-                let losses = (-rate).exp() * (no_jump + rate * one_jump);
-                infinite_mass + (1.0 - infinite_mass) * losses
+                let finite_loss_delta = (-rate).exp() * (no_jump + rate * one_jump);
+                infinite_mass + (1.0 - infinite_mass) * finite_loss_delta
             };
             let profile_of_sum = PrivacyProfile::new(&LIMIT, first + second).at(epsilon);
             assert!(

@@ -4,7 +4,7 @@
 //! earlier results. Each release is dominated by (is at least as private as) a one-dimensional release, and the
 //! composition of these one-dimensional releases dominates the job (Zhu, Dong, Wang, "Optimal accounting of
 //! differential privacy via characteristic function", 2022, theorem 10). The bound does not cover later jobs. Composing
-//! the job with later ones requires a [price](super::Price), which is slightly higher.
+//! the job with later ones requires a [price](super::Price), which gives a slightly higher epsilon than this bound.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -56,12 +56,13 @@ impl JobLoss {
     /// # Errors
     /// If a parameter is outside its domain.
     pub fn new(releases: &[(SampledNoise, u32)], delta: f64) -> Result<Self, DpError> {
-        let (mut precision, mut sampled, mut sampled_count) = (0.0, Vec::new(), 0.0);
+        let (mut mu_squared, mut sampled, mut sampled_count) = (0.0, Vec::new(), 0.0);
         for (noise, count) in releases.iter().filter(|(_, count)| *count > 0) {
             let SampledNoise { sampling_rate, noise_multiplier: z } = *noise;
             LossMechanism::SampledGaussian { sampling_rate, noise_multiplier: z }.validate()?;
             if sampling_rate == 1.0 {
-                precision += f64::from(*count) / (z * z) * (1.0 + 8.0 * f64::EPSILON);
+                // The last factor keeps the term an upper bound despite floating-point rounding.
+                mu_squared += f64::from(*count) / (z * z) * (1.0 + 8.0 * f64::EPSILON);
             } else {
                 sampled.push((*noise, *count));
                 sampled_count += f64::from(*count);
@@ -69,7 +70,7 @@ impl JobLoss {
         }
         let tail_mass = TRUNCATION_DELTA_SHARE * delta / f64::max(sampled_count, 1.0);
         Ok(Self {
-            mu: precision.sqrt(),
+            mu: mu_squared.sqrt(),
             sampled,
             tail_mass,
             rounding: exp(ROUNDING * (sampled_count + 1.0)),
@@ -105,18 +106,18 @@ impl JobLoss {
             .into_iter()
             .filter_map(|direction| self.loss_distribution(direction))
             .collect();
-        let fits = |epsilon: f64| {
+        let satisfies_delta = |epsilon: f64| {
             if plds.is_empty() {
                 hockey_stick(self.mu, epsilon).high <= delta
             } else {
                 plds.iter().all(|pld| self.delta(pld, epsilon) <= delta)
             }
         };
-        if fits(0.0) {
+        if satisfies_delta(0.0) {
             return Some(0.0);
         }
         let (mut low, mut high) = (0.0, 1.0);
-        while !fits(high) {
+        while !satisfies_delta(high) {
             (low, high) = (high, 2.0 * high);
             if high > MAX_EPSILON {
                 return None;
@@ -124,7 +125,7 @@ impl JobLoss {
         }
         while high - low > PRECISION * high {
             let middle = f64::midpoint(low, high);
-            if fits(middle) { high = middle } else { low = middle }
+            if satisfies_delta(middle) { high = middle } else { low = middle }
         }
         Some(high)
     }

@@ -41,17 +41,17 @@ impl Window {
     /// grid point.
     pub fn prepend_release(self, pld: &LossGrid, values: &[f64]) -> Vec<f64> {
         let length = pld.mass.len() as i64;
-        let below = (pld.first + length - 1).max(0);
-        let above = (-pld.first).max(0);
-        let (lowest, highest) = (values.first().copied(), values.last().copied());
-        let rest = 1.0 - lowest.unwrap_or(1.0).min(1.0);
+        let points_below_grid = (pld.first + length - 1).max(0);
+        let points_above_grid = (-pld.first).max(0);
+        let (first_value, last_value) = (values.first().copied(), values.last().copied());
+        let chord_drop = 1.0 - first_value.unwrap_or(1.0).min(1.0);
         let chord =
-            (1..=below).rev().map(|distance| 1.0 - rest * exp(-(distance as f64) * self.step));
-        let upper_padding = (0..above).map(|_| highest.unwrap_or(1.0));
+            (1..=points_below_grid).rev().map(|distance| 1.0 - chord_drop * exp(-(distance as f64) * self.step));
+        let upper_padding = (0..points_above_grid).map(|_| last_value.unwrap_or(1.0));
         let padded: Vec<f64> = chord.chain(values.iter().copied()).chain(upper_padding).collect();
         let mut sums = vec![pld.infinity; values.len()];
         for (index, mass) in (pld.first..).zip(&pld.mass) {
-            let from = (below - index) as usize;
+            let from = (points_below_grid - index) as usize;
             for (sum, value) in sums.iter_mut().zip(&padded[from..]) {
                 *sum += mass * value;
             }
@@ -105,18 +105,18 @@ mod tests {
     #[test]
     fn prepend_release_averages_the_curve_over_the_loss() {
         let window = Window::new(0.5, -2.0, 3.0);
-        let after = window.curve(|epsilon| hockey_stick(1.0, epsilon).high);
+        let later_curve = window.curve(|epsilon| hockey_stick(1.0, epsilon).high);
         let pld = LossGrid { step: 0.5, first: -1, mass: vec![0.3, 0.0, 0.0, 0.6], infinity: 0.1 };
-        let before = window.prepend_release(&pld, &after);
-        assert_eq!(before.len(), after.len());
-        for (i, found) in before.iter().enumerate().take(after.len() - 1).skip(2) {
-            let exact = 0.3 * after[i + 1] + 0.6 * after[i - 2] + 0.1;
+        let composed_curve = window.prepend_release(&pld, &later_curve);
+        assert_eq!(composed_curve.len(), later_curve.len());
+        for (i, found) in composed_curve.iter().enumerate().take(later_curve.len() - 1).skip(2) {
+            let exact = 0.3 * later_curve[i + 1] + 0.6 * later_curve[i - 2] + 0.1;
             assert!((found - exact).abs() < 1e-15, "{i}");
         }
         // Outside the grid, the result is an upper bound.
         let lowest = window.curve(|epsilon| epsilon)[0];
-        let exact = 0.3 * after[1] + 0.6 * hockey_stick(1.0, lowest - 1.0).high + 0.1;
-        assert!(before[0] >= exact && before[0] < exact + 0.01);
+        let exact = 0.3 * later_curve[1] + 0.6 * hockey_stick(1.0, lowest - 1.0).high + 0.1;
+        assert!(composed_curve[0] >= exact && composed_curve[0] < exact + 0.01);
     }
 
     #[test]
@@ -130,9 +130,10 @@ mod tests {
             let limit_curve = window.curve(|epsilon| limit_profile.at(epsilon));
             let scaled =
                 |factor: f64| window.curve(|epsilon| lower_profile.at(epsilon).low * factor);
-            let below = |factor, end| window.stays_below(&scaled(factor), &limit_curve, end);
+            let below = |factor, limit_floor| window.stays_below(&scaled(factor), &limit_curve, limit_floor);
             // The curve is below the limit at the grid points, but its chords are not.
             assert!(!below(1.0, 0.4e-6), "{step}");
+            // On a coarser grid the chords lie further above the curve, so the curve must be scaled down more to pass.
             let low = if step < 0.1 { 0.98 } else { 0.02 };
             assert!(below(low, 0.4e-6) && !below(1.01, 0.4e-6), "{step}");
             assert!(

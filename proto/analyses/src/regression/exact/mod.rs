@@ -59,10 +59,12 @@ struct Iteration {
     accepted: Option<AcceptedStep>,
     /// The multiplier in `point = accepted.point + step_length * accepted.step`.
     step_length: f64,
+    /// The number of accepted points so far. Rounds that the line search rejects do not count.
     steps: usize,
     /// Consecutive steps that have not become shorter although the likelihood has stopped growing.
     stalled_steps: usize,
-    /// The initial mean of the variance function. This field and `dispersion` scale the sums to about 1 per row.
+    /// The family's variance function at the outcome's mean, such as `p (1 - p)` for a logistic model. This field and
+    /// `dispersion` scale the sums to about 1 per row.
     variance: f64,
     /// The mean squared residual divided by `variance`.
     dispersion: f64,
@@ -84,6 +86,7 @@ pub(super) fn shape(design: &Design) -> Shape {
         0
     };
     let steps = if design.family == Family::Linear { MAX_LINEAR_STEPS } else { MAX_STEPS };
+    // One more round after the Newton rounds sums the outer products of the scores, for the covariance.
     Shape {
         rounds: (MAX_SCALING_ROUNDS + steps + 1) as u32,
         length: (scores::length(size) + bins).max(Scaling::length(design)),
@@ -140,6 +143,7 @@ impl Iteration {
     fn start(design: &Design, mut scaling: Scaling) -> Self {
         let count = design.terms.len();
         let (mean, spread) = scaling.moments(count);
+        // `constant` is the linear predictor of the model without terms.
         let (constant, variance) = match design.family {
             Family::Linear => (mean, 1.0),
             Family::Logistic => (libm::log(mean / (1.0 - mean)), mean * (1.0 - mean)),
@@ -251,6 +255,7 @@ impl Iteration {
             .accepted
             .as_ref()
             .map_or(f64::INFINITY, |best| best.evaluation.loss + 0.01 + 1e-9 * records);
+        // The value at `OVERFLOW` counts the privacy units whose contribution would overflow; below 0.5 means none.
         let is_better = values[scores::OVERFLOW] < 0.5 && evaluation.loss <= allowed_loss;
         if !is_better {
             self.move_along(self.step_length / 4.0);

@@ -70,6 +70,7 @@ impl RiskSet {
     fn steps(&self) -> impl Iterator<Item = (f64, f64, f64)> {
         let count = self.event_count.clamp(0.0, MAX_TIE_STEPS);
         (0..count as usize).map(move |step| {
+            // With one step per tied event, this equals Efron's `step / event_count`.
             let removed_fraction = (step as f64 + 0.5) / count - 0.5 / self.event_count;
             (
                 removed_fraction,
@@ -139,6 +140,8 @@ pub(super) fn evaluate(
         });
         information = information.plus(-1.0, &means);
     }
+    // The information was summed with the predicted hazards. Scaling it by the ratio of observed to expected events
+    // corrects their overall level.
     (Evaluation { score, information: information.scaled(events / expected_events), loss }, sets)
 }
 
@@ -164,6 +167,8 @@ pub(super) struct RiskRound {
     exposures: Vec<[Exposure; 2]>,
     /// For each bin, the mean terms of the risk sets of its events.
     event_means: Vec<Vec<f64>>,
+    /// The matrix that the round sums: the information in a Newton round, or the squares of the score residuals (the
+    /// meat of the sandwich covariance).
     kind: MatrixKind,
     max_trace: f64,
 }
@@ -248,6 +253,8 @@ impl RoundProgram for RiskRound {
             self.whitening.apply(terms, whitened);
             let predictor = dot(terms, &self.point.parameters);
             let weight = observation.weight * self.point.weight_factor;
+            // The predictor is capped so that the risk cannot overflow. `event` is the record's weight if its event
+            // occurred, and 0 if it is censored.
             let (risk, event) =
                 (weight * libm::exp(predictor.min(200.0)), weight * observation.outcome);
             let (header, rest) = values.split_at_mut(scores::SCORE);

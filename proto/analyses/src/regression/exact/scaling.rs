@@ -55,6 +55,7 @@ impl Scaling {
             scales: Standardisation { centres: vec![0.0; factors.len()], factors },
             rounds: 0,
             counts: Counts::default(),
+            // The initial grid has 512 bins, with 8 bins per doubling of the time.
             times: (design.family == Family::Cox)
                 .then(|| (TimeGrid::geometric(design, 512, 8), Vec::new())),
         }
@@ -84,6 +85,8 @@ impl Scaling {
             columns.zip(values[HEADER..].as_chunks::<2>().0)
         {
             let (mean, square) = (sum / records, squares / records);
+            // `floor` is the variance that rounding alone could produce: that of the published sum, plus floating-point
+            // cancellation in the subtraction.
             let (variance, floor) =
                 (square - mean * mean, RESOLUTION / records + 1e-11 * square.abs());
             *is_resolved = variance > 100.0 * floor;

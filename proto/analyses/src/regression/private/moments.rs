@@ -29,13 +29,14 @@ pub(super) struct Layout {
     weight: Option<usize>,
     rows: Option<usize>,
     pub length: usize,
-    /// The largest norm of a unit's values.
+    /// An upper bound on the L2 norm of a unit's encoded values, by which they are divided.
     norm: f64,
 }
 
 /// The moments of the data, estimated from the first round.
 #[derive(Debug, Clone)]
 pub(super) struct Moments {
+    /// The estimated number of usable privacy units.
     pub units: f64,
     pub unusable_units: f64,
     inputs: Vec<InputMoments>,
@@ -147,6 +148,7 @@ impl RoundProgram for MomentRound {
         if rows == 0.0 {
             return add(UNUSABLE, &[1.0]);
         }
+        // The row count is added once per unit, so multiply its encoding by `rows` to cancel the averaging below.
         if let Some(start) = layout.rows {
             add(start, &encode_positive(rows, row_bound(design)).map(|value| rows * value));
         }
@@ -183,6 +185,7 @@ impl Moments {
         let units = (values[USABLE] * layout.norm).max(1.0);
         let floor = (noise * layout.norm / units).clamp(1e-9, 0.25);
         let mean = |index: usize| (values[index] * layout.norm / units).clamp(-1.0, 1.0);
+        // Maps a mean from [-1, 1] to [0, 1]. For the encoding `2 x^2 - 1`, the result is the mean of `x^2`.
         let share = |index: usize| (mean(index) + 1.0) / 2.0;
         let numeric_moments = |reader: &Reader, start: usize| {
             let (middle, radius) = reader.middle_and_radius();

@@ -1,4 +1,5 @@
-//! The upper tail of the distribution of the privacy units' score norms, extrapolated from a noisy histogram.
+//! The upper tail of the distribution of the privacy units' score norms, extrapolated from a noisy histogram. A unit's
+//! score is the gradient of its log-likelihood.
 //!
 //! A few units with large scores, hidden by the histogram's noise, can strongly influence a coefficient. A Pareto
 //! distribution, fitted to the last significant bins, predicts how much of their scores a clip norm removes.
@@ -94,10 +95,13 @@ impl Tail {
 
 /// Returns the number of units in a tail with this index, by weighted least squares, and the chi-square of that fit.
 fn fit_units(bins: &[f64], noise: f64, index: f64) -> (f64, f64) {
+    // The bin edges grow geometrically, so each bin's expected `share` of the tail's units is `ratio` times that of the
+    // previous bin.
     let ratio = libm::pow(norm_bin_end(0) / norm_bin_end(1), index);
     let (mut share, mut squared_shares, mut products, mut squared_counts) =
         (1.0 - ratio, 0.0, 0.0, 0.0);
     for count in bins {
+        // The weight is the inverse of the count's variance, which is the sum of the noise and Poisson variances.
         let weight = 1.0 / (noise * noise + count.max(1.0));
         squared_shares += weight * share * share;
         products += weight * share * count;
@@ -113,8 +117,9 @@ mod tests {
 
     #[test]
     fn excess_combines_the_mean_and_deviation_of_the_clipped_total() {
-        // Nine units are expected above the norm 2. Each excess has a Lomax distribution with shape 3 and scale 2, whose
-        // mean is 1 and whose mean square is 4.
+        // Nine units are expected above the norm 2. Each excess has a Lomax distribution with shape 3 and scale 2,
+        // whose mean is 1 and whose mean square is 4. The total therefore has the mean 9 and the standard deviation
+        // `sqrt(9 * 4) = 6`.
         let tail = Tail { start: 1.0, end: 1e12, units: 72.0, index: 3.0 };
         assert!((tail.excess(2.0) - libm::hypot(9.0, 6.0 * EXCESS_DEVIATIONS)).abs() < 1e-9);
         // Above the norm 6, the mean total is 1, and the standard deviation is capped at that mean.

@@ -1,5 +1,5 @@
 //! Tests every Data Use Ontology code against every relevant study purpose. The outcome `review` means that human
-//! review is needed.
+//! review is needed. `catalogue/terms.rs` lists the meaning of each code, such as `GRU` (general research use).
 
 use super::super::StudyRequester;
 use super::*;
@@ -66,6 +66,7 @@ fn each_modifier_is_checked_against_its_study_field() {
         ("NMDS", &study("methods"), "excluded"),
         ("NMDS", &study("health"), "fits"),
         ("NPOA", &study("ancestry"), "excluded"),
+        // `TS` is a time limit in months. The study ends six months and nine days after it was requested.
         ("TS:6", &study("general"), "excluded"),
         ("TS:7", &study("general"), "fits"),
         ("TS:9999", &study("general"), "fits"),

@@ -77,8 +77,9 @@ impl Direction {
     /// Adds a record to the Hessian. `x` is the last layer's input without the 1, and `p` the predicted probability.
     /// Non-finite or wrongly sized inputs add nothing.
     ///
-    /// Every record, held out or not, is added by both this method and [`Self::add_to_gradient`] into one vector; with
-    /// held-out records alone, noise would dominate the gap's gradient. Together the two add at most 1 in L2 norm.
+    /// Every record, held out or not, is passed to both this method and [`Self::add_to_gradient`] with the same vector;
+    /// with held-out records alone, noise would dominate the gap's gradient. Together the two methods add at most 1 in
+    /// L2 norm per record.
     pub fn add_to_hessian(&self, label: bool, x: &[f32], p: f64, out: &mut [f64]) {
         let Some((inputs, curvature)) = self.inputs(x).zip(curvature(p)) else { return };
         // The sensitivity bound holds: the outer product has norm 1, and is scaled by `PRIMARY_WEIGHT` and a curvature
@@ -109,6 +110,8 @@ impl Direction {
         let is_relevant = self.gap.label.is_none_or(|required_label| required_label == label);
         let Some(side) = self.gap.side(groups).filter(|_| is_relevant) else { return };
         let Some((inputs, curvature)) = self.inputs(x).zip(curvature(p)) else { return };
+        // `side` is the index, 0 or 1, of the record's group among the two that are compared. `share` gives both groups
+        // the same total weight, and is at most 1.
         let share = self.gap.smaller_group_size() / self.gap.records[side];
         let sign = if side == 0 { 1.0 } else { -1.0 };
         let weight = sign * SECONDARY_WEIGHT * share * curvature;
@@ -155,13 +158,13 @@ impl Direction {
             / ((1.0 - self.holdout) * self.gap.smaller_group_size())
             / SECONDARY_WEIGHT;
         let gradient: Vec<f64> = gradient.iter().map(|value| value * gradient_scale).collect();
-        let noise = sigma / PRIMARY_WEIGHT * ((2.0 * self.width as f64).sqrt() + RIDGE_MARGIN);
-        let mut ridge = noise.max(MIN_RIDGE * trace);
+        let ridge_for_noise = sigma / PRIMARY_WEIGHT * ((2.0 * self.width as f64).sqrt() + RIDGE_MARGIN);
+        let mut ridge = ridge_for_noise.max(MIN_RIDGE * trace);
         let bound_factor = self.clipping.map_or(MAX_SCORE, |clipping| clipping.max_score());
         for _ in 0..=MAX_RIDGE_DOUBLINGS {
             if let Some(direction) = solve_refined(&matrix, ridge, &gradient) {
-                let square: f64 = direction.iter().zip(&gradient).map(|(d, g)| d * g).sum();
-                let max_score = bound_factor * (square / trace).sqrt();
+                let direction_dot_gradient: f64 = direction.iter().zip(&gradient).map(|(d, g)| d * g).sum();
+                let max_score = bound_factor * (direction_dot_gradient / trace).sqrt();
                 return (max_score.is_finite() && max_score > 0.0)
                     .then_some(Influence { direction, max_score });
             }
@@ -175,10 +178,10 @@ impl Direction {
 /// removes most of the ridge's shrinkage of the solution towards zero.
 fn solve_refined(matrix: &[Vec<f64>], ridge: f64, rhs: &[f64]) -> Option<Vec<f64>> {
     let factor = Cholesky::factorise(matrix, ridge)?;
-    let first = factor.solve(rhs)?;
-    let residual = rhs.iter().zip(product(matrix, &first)).map(|(rhs, product)| rhs - product);
-    let second = factor.solve(&residual.collect::<Vec<f64>>())?;
-    Some(first.iter().zip(second).map(|(first, second)| first + second).collect())
+    let solution = factor.solve(rhs)?;
+    let residual = rhs.iter().zip(product(matrix, &solution)).map(|(rhs, product)| rhs - product);
+    let correction = factor.solve(&residual.collect::<Vec<f64>>())?;
+    Some(solution.iter().zip(correction).map(|(solution, correction)| solution + correction).collect())
 }
 
 /// Returns the number of last-layer inputs plus 1; `None` if the family does not expose that layer.

@@ -111,6 +111,7 @@ impl Family for Decoder {
 
     fn parameters(&self, _: u64, vocabulary_size: u64) -> Option<u64> {
         let (layers, width) = (u64::from(self.layers), u64::from(self.width));
+        // A block has four attention projections, three feed-forward projections and two normalisation layers.
         let attention = width.checked_mul(width)?.checked_mul(4)?;
         let feed_forward = width.checked_mul(u64::from(self.hidden))?.checked_mul(3)?;
         let norms = width.checked_mul(self.norm.tensor_count())?;
@@ -159,6 +160,7 @@ impl Family for Decoder {
 
     fn memory(&self, data: &DataSpec) -> Memory {
         let sizes = [self.layers, self.width, self.hidden, self.microbatch];
+        // The fraction of predicted positions is 1, because a decoder predicts a token at every position.
         Memory::from_microbatch(microbatch_bytes(sizes, 1.0, data))
     }
 
@@ -224,8 +226,9 @@ mod tests {
 
     #[test]
     fn layout_has_hugging_face_names_and_the_expected_size() {
-        for (norm, norms) in [(NormKind::Rms, 1), (NormKind::Layer, 2)] {
+        for (norm, tensors_per_norm) in [(NormKind::Rms, 1), (NormKind::Layer, 2)] {
             let model = Decoder { norm, ..decoder(8, 2) };
+            // The vocabulary has 13 tokens. A decoder ignores the input width, 17.
             let layout = model.layout(17, 13);
             let names: Vec<_> = layout.tensors().iter().map(|t| t.name.as_str()).collect();
             assert_eq!(names[0], "model.embed_tokens.weight");
@@ -236,7 +239,9 @@ mod tests {
                 !names.contains(&"lm_head.weight"),
                 "the output projection must share the embedding's weights"
             );
-            let expected = 13 * 8 + 2 * (4 * 64 + 3 * 96 + 2 * norms * 8) + norms * 8;
+            // The terms are the embedding, two blocks and the final normalisation. A block has four 8 x 8 attention
+            // matrices, three 8 x 12 feed-forward matrices and two normalisation layers.
+            let expected = 13 * 8 + 2 * (4 * 64 + 3 * 96 + 2 * tensors_per_norm * 8) + tensors_per_norm * 8;
             assert_eq!(layout.total(), expected);
             assert_eq!(model.parameters(17, 13), Some(expected as u64));
             let values = layout.initial_parameters(1);

@@ -9,8 +9,8 @@ impl Graph {
     pub(super) fn check_data(&self, data: &DataSpec) -> Result<(), SpecError> {
         self.check_supervision(data)?;
         self.check_kinds(data)?;
-        let tokens = data.text.as_ref().map_or(0, |text| u64::from(text.vocabulary()));
-        let shapes = self.shapes_for(tokens)?;
+        let vocabulary_size = data.text.as_ref().map_or(0, |text| u64::from(text.vocabulary()));
+        let shapes = self.shapes_for(vocabulary_size)?;
         let (input_len, width) = (self.input_len(), data.input_width() as u64);
         let predicts_features = self.target == Some(Target::Features);
         let fits = if predicts_features {
@@ -100,8 +100,9 @@ impl Graph {
         Err(SpecError::new("model.inputs", problem))
     }
 
-    /// Checks that each embedding index input reads only features of the kind `block` with bounds 0 and `count - 1`, so
-    /// that the scaled value 1 selects the last row of the embedding table.
+    /// Checks that each embedding index input reads only features of the kind `block` with bounds 0 and `count - 1`,
+    /// where `count` is the number of rows in the embedding table. The upper bound, which is scaled to 1, then selects
+    /// the last row.
     fn check_indices(&self, data: &DataSpec, shapes: &[Vec<u64>]) -> Result<(), SpecError> {
         let mut start = 0u64;
         for ((number, input), shape) in self.inputs.iter().enumerate().zip(shapes) {

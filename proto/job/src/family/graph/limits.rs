@@ -129,6 +129,7 @@ impl CostEstimator<'_> {
                 let weight_gradient = if *groups > 1 { element_count(weight)? } else { 0 };
                 (windows.checked_add(weight_gradient)?.div_ceil(2), multiply_adds)
             }
+            // `to` is the output size of adaptive pooling, and is empty for a fixed window.
             Step::Pool(Pool { size: window, to, .. }) if to.is_empty() => {
                 let mut sides = window.iter().copied().map(u64::from);
                 (0, sides.try_fold(size, |total, side| total.checked_mul(side))?)

@@ -1,5 +1,5 @@
 //! Validates a custom network's inputs and tensors: names, initialisation and index ranges. The module `shapes`
-//! validates their shapes.
+//! validates the shapes of the inputs and tensors.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,8 @@ const RESERVED: &str = "__metadata__";
 /// as a uniform value, and the aggregator draws them before any agency has seen the job.
 const MAX_NORMALLY_INITIALISED: u64 = MAX_PARAMETERS / 8;
 
-/// Maximum initial value or scale. Six standard deviations of this size are still finite in f32.
+/// Maximum fill value, uniform bound or standard deviation in a tensor's initialisation. Six times this value is still
+/// finite in f32.
 const MAX_INITIAL: f64 = 1e30;
 
 impl Graph {
@@ -31,6 +32,7 @@ impl Graph {
         }
         let mut names = BTreeSet::new();
         for tensor in &self.tensors {
+            // `also` lists the tensor's aliases, as with tied weights.
             let tensor_names = [&tensor.name].into_iter().chain(&tensor.also);
             if !tensor_names.clone().all(|name| errors.check(check_name(name))) {
                 continue;

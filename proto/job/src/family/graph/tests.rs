@@ -31,7 +31,8 @@ fn sample(text: &str) -> (JobSpec, Graph) {
     (job, network)
 }
 
-/// A regression that predicts a signal's continuation and cost from a day and six readings.
+/// A regression whose inputs are `day` and the first six of eight signal values. Its targets are the last two values
+/// and `cost`.
 const FORECAST: &str = r#"
 name = "forecast"
 description = "Tell how a signal goes on."
@@ -89,10 +90,10 @@ fn usual_networks_have_the_shapes_of_pytorch() {
         (layout.total(), network.shapes().unwrap())
     };
     let (parameters, digits) = shapes(DIGITS);
-    let wide = vec![1, 32, 28, 28];
-    let narrow = vec![1, 64, 14, 14];
-    assert_eq!(digits[..4], [vec![1, 1, 28, 28], wide.clone(), wide.clone(), wide]);
-    assert_eq!(digits[4..8], [vec![1, 32, 14, 14], narrow.clone(), narrow.clone(), narrow]);
+    let first_conv_shape = vec![1, 32, 28, 28];
+    let second_conv_shape = vec![1, 64, 14, 14];
+    assert_eq!(digits[..4], [vec![1, 1, 28, 28], first_conv_shape.clone(), first_conv_shape.clone(), first_conv_shape]);
+    assert_eq!(digits[4..8], [vec![1, 32, 14, 14], second_conv_shape.clone(), second_conv_shape.clone(), second_conv_shape]);
     assert_eq!(digits[8..], [vec![1, 64, 1, 1], vec![1, 64], vec![1, 64], vec![1, 10]]);
     assert_eq!(parameters, 19_658);
 
@@ -139,9 +140,9 @@ fn a_network_has_to_fit_the_data() {
     assert_message(TEXT, "[256, 8]", "[255, 8]", rows);
     let label = "label = { column = \"complaint\", positive = \"yes\", negative = \"no\" }\n";
     assert_message(TEXT, label, "", "data.label: is missing: a custom network needs a label");
-    let block =
+    let index_bounds_error =
         "input 0 indexes an embedding table of 8 rows and reads code0, which must be a feature";
-    assert_message(TABLE, "max = 7 }", "max = 8 }", block);
+    assert_message(TABLE, "max = 7 }", "max = 8 }", index_bounds_error);
     assert_message(
         TABLE,
         "count = 8 }",
@@ -150,8 +151,8 @@ fn a_network_has_to_fit_the_data() {
     );
     let count = "input 0: `count` must be the number of rows in its embedding table, 2 to 1048576";
     assert_message(TABLE, ", count = 8 }", " }", count);
-    let other = "`count` applies only to inputs of kind \"index\": remove `count`";
-    assert_message(TABLE, "[1, 5] }", "[1, 5], count = 8 }", other);
+    let misplaced_count_error = "`count` applies only to inputs of kind \"index\": remove `count`";
+    assert_message(TABLE, "[1, 5] }", "[1, 5], count = 8 }", misplaced_count_error);
 }
 
 #[test]
@@ -340,7 +341,7 @@ fn network_size_limits_are_enforced() {
 }
 
 #[test]
-fn memory_and_time_follow_from_the_steps() {
+fn memory_and_compute_estimates_follow_from_the_steps() {
     let (job, digits) = sample(DIGITS);
     let first_conv_outputs = 32 * 28 * 28;
     let second_conv_outputs = 64 * 14 * 14;
@@ -355,6 +356,7 @@ fn memory_and_time_follow_from_the_steps() {
         + 2 * 64
         + 10
         + windows;
+    // Pooling counts the elements that it reads. For the adaptive pooling, the estimate adds 2 to each side of 14.
     let pools = 32 * 14 * 14 * 4 + 64 * 16 * 16;
     let multiply_adds = first_conv_outputs * 9 + second_conv_outputs * 32 * 9 + 640 + pools;
     assert_eq!(
@@ -366,7 +368,8 @@ fn memory_and_time_follow_from_the_steps() {
     assert_eq!(memory, Some(4 * 4 * 32 * activation_count));
 
     let (_, text) = sample(TEXT);
-    // The LSTM keeps four gate activations in addition to each hidden state.
+    // The LSTM keeps four gate activations in addition to each hidden state. Each of its 20 time steps counts as
+    // `OPERATIONS_PER_TIME_STEP` (16) operations, and each of the network's four other steps as one.
     let activation_count = 20 + 20 * 8 + 5 * 20 * 16 + 16 + 16 + 1;
     let multiply_adds = 20 * 64 * (8 + 16) + 16;
     assert_eq!(
@@ -380,6 +383,8 @@ fn memory_and_time_follow_from_the_steps() {
         { "op": "conv", "x": 2, "weight": "w", "transposed": true },
     ]);
     let network = network(inputs, &[("w", &[2, 3, 2, 2])], steps);
+    // Attention has 2 heads, 7 queries and 9 keys of width 4. The transposed convolution has 12 weights per input
+    // channel, and an output of shape `[1, 3, 8, 5]`.
     let scores = 2 * 7 * 9;
     let activation_count = 2 * 7 * 4 + 2 * 9 * 4 + scores + 2 * 7 * 4 + 3 * 8 * 5 + 7 * 4 * 12 / 2;
     let multiply_adds = scores * 8 + 2 * 7 * 4 * 12;

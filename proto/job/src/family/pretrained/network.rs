@@ -331,6 +331,7 @@ mod tests {
         assert_eq!((found.heads, found.head_width, found.hidden, found.tied), (12, 64, 3072, true));
         // DistilGPT-2 has just under 82 million parameters, according to its model card.
         assert_eq!(found.parameter_count() / 1_000_000, 81);
+        // These are the dimensions of SmolLM2-135M, which has about 134.5 million parameters.
         let llama = json!({"model_type": "llama", "hidden_size": 576, "num_attention_heads": 9, "num_key_value_heads": 3,
             "num_hidden_layers": 30, "intermediate_size": 1536, "vocab_size": 49152, "max_position_embeddings": 8192,
             "rms_norm_eps": 1e-5, "rope_theta": 100000, "tie_word_embeddings": true, "hidden_act": "silu"});

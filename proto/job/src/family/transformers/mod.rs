@@ -157,6 +157,7 @@ impl Family for Transformers {
                 predicted_fraction,
                 data,
             )),
+            // Each parameter of the base model takes 4 bytes.
             frozen: parameters.saturating_mul(4),
             // If only the head is trained, each record's embedding is cached: `width` floats plus 200 bytes of
             // overhead.

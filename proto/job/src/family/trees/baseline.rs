@@ -3,7 +3,8 @@
 //! The hazard is constant within each interval (Holford 1980, "The analysis of rates and of survivorship using
 //! log-linear models"), so it is estimated as events divided by exposure. The trees learn a single score per record,
 //! which scales this baseline. On public datasets, a single score ranks records as accurately as one output per
-//! interval does, and avoids spreading the noise over many outputs. Only `+ - * /` on f64 are used, in a fixed order.
+//! interval does, and avoids spreading the noise over many outputs. Only `+ - * /` on f64 are used, in a fixed order,
+//! so that all parties compute bit-identical results.
 
 use super::estimates::{MIN_SHARE, PRIOR};
 
@@ -27,7 +28,8 @@ pub(super) fn estimate(sums: &[f64], noise: f64, baseline: &mut [f32]) -> f32 {
         [last_observed, events, &at_risk[..]].map(|sums| sums.iter().sum::<f64>());
     let min_events = MIN_SHARE * records.max(1.0);
     let rate = total_events.max(min_events) / total_exposure.max(records.max(1.0));
-    // Shrink towards the overall rate if records are few or the noise is large.
+    // Shrink towards the overall rate if records are few or the noise is large. `prior_weight` is a number of
+    // pseudo-records that have the overall rate.
     let prior_weight = PRIOR.0 + PRIOR.1 * noise;
     for (hazard, (events, at_risk)) in baseline.iter_mut().zip(events.iter().zip(&at_risk)) {
         *hazard =

@@ -70,12 +70,14 @@ impl ForestGrower {
         let Some(forest) = Forest::new(&self.trees, outputs, parameters) else { return Vec::new() };
         let (contrasts, tuning) = (CentredContrasts::new(&forest), self.tuning());
         let curvature = (step.records * f64::from(parameters[self.shape.curvature()])).max(1.0);
-        let information = if outputs > 1 { step.records } else { curvature };
+        // The signal of one round is measured by the total curvature (records times the mean second derivative of the
+        // loss), or by the record count if the model has several outputs.
+        let signal_per_round = if outputs > 1 { step.records } else { curvature };
         // `total_noise` is the standard deviation of the noise summed over all rounds. The signal-to-noise ratio also
         // refers to the whole job.
         let rounds = f64::from(self.rounds.max(1));
         let total_noise = (rounds.sqrt() * step.noise).max(1e-9);
-        let signal_to_noise = rounds * information / total_noise;
+        let signal_to_noise = rounds * signal_per_round / total_noise;
         let noise_limit =
             tuning.max_noise * (signal_to_noise / tuning.full_signal).min(1.0) / total_noise;
         let stability_limit = tuning.max_step * forest.gradient_scale() / curvature;
@@ -124,8 +126,11 @@ impl ForestGrower {
         // The gain statistics and the trend each estimate the squared signal of one split, minus a margin for the
         // noise. The larger estimate is used.
         let evidence = |(statistics, trend): (&[f32], &[f32])| {
+            // `trend` holds the number of evaluated splits, followed by one total per output.
             let evaluations = f64::from(trend[0]).max(1.0);
             let square = trend[1..].iter().map(|t| f64::from(*t) * f64::from(*t)).sum::<f64>();
+            // For pure noise, the normalised square has mean 1 and standard deviation `sqrt(2 / outputs)`. Subtract
+            // both.
             let excess =
                 square / (evaluations * outputs as f64) - 1.0 - (2.0 / outputs as f64).sqrt();
             mean_excess(statistics, outputs).max(excess / evaluations)

@@ -58,6 +58,7 @@ mod tests {
     #[test]
     fn contrasts_are_orthogonal_and_sum_to_zero() {
         let all = LeafContrast::for_depth(4);
+        // A tree of depth 4 has 16 leaves, four single-level contrasts and six two-level contrasts.
         assert_eq!(all.len(), 10);
         for (i, a) in all.iter().enumerate() {
             assert_eq!((0..16).map(|leaf| a.sign(leaf)).sum::<f64>(), 0.0);

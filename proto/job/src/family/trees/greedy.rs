@@ -63,6 +63,7 @@ impl ForestGrower {
                 .zip(values)
                 .for_each(|(leaf, v)| *leaf = (rate * v) as f32);
             parameters.copy_within(self.shape.candidate(depth), splits.start);
+            // The first parameter stores the number of trees.
             parameters[0] = (grown + 1) as f32;
         }
         let mut rng = SplitRng::new(!self.seed, grown);
@@ -108,6 +109,7 @@ impl ForestGrower {
             }
             let queries = parameters[self.shape.queries(stage)].chunks_exact_mut(QUERY_LEN);
             for (query, column) in queries.zip(order) {
+                // A query is a column and a random offset for the quantiles that delimit its histogram's buckets.
                 query.copy_from_slice(&[column as f32, rng.uniform_index(CUTS) as f32]);
             }
         }
@@ -180,6 +182,8 @@ fn best_split(
     let mut best = SplitChoice { split: [query.column as f32, 0.0, 0.0], gain: f64::NEG_INFINITY };
     for (bucket, gains) in gains.iter().enumerate() {
         let threshold = query.thresholds.get(bucket).copied().unwrap_or(end);
+        // A numeric column (no categories) stores the last bin that goes left, and a categorical column the first rank
+        // that goes right.
         let cut = threshold.saturating_sub(u32::from(categories == 0)) as f32;
         let splits = [(cut, 0.0), (cut, 1.0), (bucket as f32, ONE_VERSUS_REST)];
         // Indices into `gains` and `splits`. The last bucket skips index 0, which would send every record left.

@@ -104,10 +104,11 @@ impl ForestGrower {
     /// Returns the length and squared L2 sensitivity of the statistics round's vector.
     pub(crate) fn statistics_shape(&self) -> (usize, f64) {
         let moments = self.outcomes.moments();
-        // A record is in one bin of each column, and has one outcome.
+        // A record is in one bin of each column, where it adds `weight`, and it adds 1 to the count of its label
+        // outcome.
         let weight = self.trees.column_weight(self.outcomes);
-        let columns = self.trees.columns.len() as f64 * weight * weight;
-        let squared_norm = columns + (1 + self.outcomes.moments_squared_norm()) as f64;
+        let columns_squared_norm = self.trees.columns.len() as f64 * weight * weight;
+        let squared_norm = columns_squared_norm + (1 + self.outcomes.moments_squared_norm()) as f64;
         (self.trees.statistics_counts(self.outcomes) + moments, squared_norm)
     }
 
@@ -194,6 +195,7 @@ impl ForestGrower {
         let cuts = &statistics[self.shape.cuts()];
         for number in 0..self.shape.candidate_count() {
             let range = self.shape.candidate(number);
+            // A split is stored as three values: the column, the cut and the branch for missing values.
             for split in next[range.start - statistics.len()..range.end - statistics.len()]
                 .chunks_exact_mut(3)
             {

@@ -27,6 +27,7 @@ const MAX_SKETCH: usize = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Histograms {
     depth: usize,
+    /// The number of candidate columns that each stage examines.
     columns: usize,
     outputs: usize,
 }
@@ -70,6 +71,7 @@ impl Histograms {
     #[must_use]
     pub fn histogram(self, stage: usize, query: usize) -> Range<usize> {
         let per_leaf = BUCKETS * self.width();
+        // Stage `s` has `2^s` leaves, so all earlier stages together have `2^stage - 1` leaves.
         let start = (self.columns * ((1 << stage) - 1) + (query << stage)) * per_leaf;
         start..start + (per_leaf << stage)
     }
@@ -110,6 +112,7 @@ impl Forest<'_> {
     pub fn buckets(&self, query: &Query) -> Vec<u8> {
         let bucket = |position: u32| query.thresholds.partition_point(|t| *t <= position) as u8;
         let mut buckets: Vec<u8> = match self.category_count(query.column) {
+            // A column without categories is numeric. Its last bin, for missing values, is added below.
             0 => (0..bins(0) as u32 - 1).map(bucket).collect(),
             _ => self.ranks(query.column).iter().map(|rank| bucket(*rank as u32)).collect(),
         };

@@ -32,6 +32,7 @@ pub fn bin_shares(trees: &Trees, outputs: usize, parameters: &[f32]) -> Option<V
         let mut shares: Vec<f64> =
             marginals.by_ref().take(bins(*categories)).map(sanitise).collect();
         if shares.is_empty() {
+            // A numeric column has 0 categories. The last bin, which is for missing values, is appended afterwards.
             shares = match categories {
                 0 => number_shares(cuts, bins(0) - 1),
                 _ => category_shares(cuts, column_ranks),
@@ -48,6 +49,7 @@ pub fn bin_shares(trees: &Trees, outputs: usize, parameters: &[f32]) -> Option<V
 /// Estimates a numeric column's bin shares from its cuts. Each cut is the last bin to the left of a quantile.
 fn number_shares(cuts: &[f32], bins: usize) -> Vec<f64> {
     let counts = cuts_per_boundary(cuts.iter().copied(), bins - 1);
+    // Whether a boundary has at least one cut or is an end of the column's range.
     let is_used = |boundary: Option<usize>| {
         boundary.and_then(|boundary| counts.get(boundary)).is_none_or(|n| *n > 0)
     };

@@ -44,6 +44,8 @@ fn no_parameter_makes_reading_a_forest_panic() {
     let total = trees.parameter_count(1);
     for value in [0.0, -1.0, 1e9, f32::MAX, f32::MIN, f32::INFINITY, f32::NAN, 0.5] {
         let mut parameters = vec![value; total];
+        // The first parameter is the number of trees grown so far. `Forest::new` rejects a number above the job's
+        // limit.
         parameters[0] = trees.trees as f32;
         let forest = Forest::new(trees, 1, &parameters).unwrap();
         for number in [0, forest.tree_count() - 1] {

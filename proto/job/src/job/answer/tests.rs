@@ -40,6 +40,7 @@ fn query_has_no_parameters_and_its_sum_decodes_to_the_answer() {
     let scale = operation.scale() as i64;
     // There are 4,000 rows, and 100 of them lack x. The sum of x, centred and scaled to `[-1, 1]`, is 10.
     let sum = [4000 * scale, 100 * scale, 10 * scale];
+    // The argument 5 is the number of survivors.
     let last = job.apply(&first, &sum, 5).unwrap();
     assert_eq!(last.completed, 1);
     assert!(job.plan().next(&last).is_none() && job.plan().model_selection(&last).trained == 0);

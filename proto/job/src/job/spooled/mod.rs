@@ -144,6 +144,7 @@ impl Job {
             }
         };
         if next.best_evaluation() != state.best_evaluation() {
+            // The current model is the new best model. Its parameters are the first vector.
             next.best = next.vectors.first().cloned().unwrap_or_default();
         }
         next.completed = next.outline.completed;
@@ -179,6 +180,7 @@ impl Job {
         let mut outline = state.outline.clone();
         // The outline's vectors are empty, so this step updates only the rest of the state.
         training::step(&round, None, &mut outline);
+        // The count for adaptive clipping is at the end of the sum, so only the last chunk is needed.
         let last = sum.pieces().next_back().map(|last| operation.from_lanes(&last));
         training::adapt_clip(&Round { sum: &last.unwrap_or_default(), ..round }, &mut outline);
         let vectors = spools.into_iter().map(Blob::from).collect();

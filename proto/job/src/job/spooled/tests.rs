@@ -1,4 +1,5 @@
-//! Tests that the chunked step is bit-identical to the step on a whole state.
+//! Tests that applying a round's sum chunk by chunk to a spooled state (one kept in scratch storage) is bit-identical
+//! to applying it to a state in memory.
 
 use std::io::Cursor;
 
@@ -16,12 +17,15 @@ fn compare_spooled_with_in_memory(text: &str) -> (ModelState, Vec<Operation>) {
         // A multiplicative hash gives reproducible values below 1024.
         let value =
             |i: u32| i64::from((i + in_memory.completed + 1).wrapping_mul(2_654_435_761) >> 22);
+        // Training sums are roughly centred on zero, like gradients. Other sums are non-negative fixed-point values,
+        // like counts.
         let scale =
             if operation.operation == Operation::Training { 1 } else { operation.scale() as i64 };
         let shift = if operation.operation == Operation::Training { 500 } else { 0 };
         let values: Vec<i64> =
             (0..operation.vector_len).map(|i| value(i) * scale - shift).collect();
         let sum = PackedSum::from_lanes(operation.lanes(), &operation.to_lanes(&values));
+        // The third round is an empty round, if the plan allows that.
         let is_empty = in_memory.completed == 2 && job.plan().pays_once(operation);
         let kind = if is_empty { AttemptKind::Empty } else { AttemptKind::Tolerant };
         let summands = Summands { kind, survivors: 4 };
@@ -38,6 +42,7 @@ fn compare_spooled_with_in_memory(text: &str) -> (ModelState, Vec<Operation>) {
         assert_eq!(job.spool(in_memory.clone(), &scratch).bytes(), spooled.bytes());
         operations.push(operation.operation);
     }
+    // The plan has no round left, so a further sum is rejected.
     let sum = PackedSum::from_lanes(job.plan().main().lanes(), &job.plan().main().to_lanes(&[1]));
     assert!(matches!(
         job.apply_spooled(&spooled, &sum, 4.into(), &scratch),

@@ -177,6 +177,8 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
     let holdout_fraction =
         |spec: &JobSpec| spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout);
     let (previous, current) = (&old.spec.data, &new.data);
+    // From manifest version 2, the holdout is selected by record content, and duplicate records are numbered so that
+    // they are held out independently.
     let by_content = Version::new(old.version).is_some_and(Version::numbers_equal_records);
     let same_selection = previous.person_column == current.person_column
         && (current.person_column.is_some() || by_content);

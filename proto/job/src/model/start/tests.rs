@@ -90,6 +90,7 @@ fn continuation_keeps_the_model_and_resets_the_optimiser() {
         Predecessor::verify(next.manifest(), old.manifest_bytes(), &old.certificate).unwrap();
     assert_eq!(predecessor.job().hash(), old.job.hash());
     let state = old.state.encode();
+    // The minimum and maximum sizes of an encoded state are equal for this job.
     assert_eq!(predecessor.job().state_bytes(), (state.len(), state.len()));
     let first = next.first_state(Some(predecessor.model(&state).unwrap())).unwrap();
     assert_eq!(first.parameters, old.state.parameters);
@@ -102,6 +103,7 @@ fn continuation_keeps_the_model_and_resets_the_optimiser() {
         "a continuation must never be initialised from the seed"
     );
     let start = predecessor.model(&state).unwrap();
+    // A job without a predecessor refuses a starting model.
     assert!(tests::job(JOB).first_state(Some(start)).is_err());
 }
 
@@ -302,6 +304,7 @@ fn certified_model_with_impossible_values_is_rejected() {
         predecessor.model(&tampered.state.encode()).unwrap_err().to_string()
     };
     assert!(error_after(|state| state.parameters[1] = f32::INFINITY).contains("not finite"));
+    // A mean must lie in `[-1, 1]`, and an inverse standard deviation in `[1, 1 / sqrt(MIN_VARIANCE)]`.
     let changes: [fn(&mut ModelState); 4] = [
         |state| state.normalisation.mean[0] = 1.5,
         |state| state.normalisation.mean[0] = f32::NAN,
@@ -321,7 +324,7 @@ fn manifest_start_must_be_canonical_and_needs_version_4() {
     assert_eq!(Manifest::from_canonical(&text).unwrap(), next);
     assert!(
         !manifest(JOB).to_canonical().unwrap().contains("start"),
-        "a manifest without a predecessor must keep its hash"
+        "an absent `start` must not be serialised, so that it does not affect the manifest's hash"
     );
     assert_ne!(next.hash().unwrap(), Manifest { start: None, ..next.clone() }.hash().unwrap());
     assert_eq!((next.version, FRESH_VERSION), (MANIFEST_VERSION, 3));

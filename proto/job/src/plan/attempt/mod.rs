@@ -1,8 +1,8 @@
 //! The kinds of attempt (one execution of a secure round), and the plan of each.
 //!
 //! The aggregator chooses the kind. The kind is part of the attempt's parameter hash, on which every mask key depends,
-//! so nodes that receive different kinds cannot produce a sum. No kind has a higher privacy cost than the plan accounts
-//! for.
+//! so the masks do not cancel if the aggregator announces different kinds to different nodes. No kind has a higher
+//! privacy cost than the plan accounts for.
 
 use serde::{Deserialize, Serialize};
 use tributary_dp::Mechanism;
@@ -151,12 +151,12 @@ impl Plan {
 pub(crate) fn max_empty_rounds(spec: &JobSpec, version: Version) -> u32 {
     let (settings, rounds) = (&spec.secure_aggregation, spec.training.rounds);
     let default = SecureAggregationSpec::default().spare_attempts;
-    let is_reserved = !version.adapts_attempts()
+    let reserves_spare_attempts = !version.adapts_attempts()
         || !spec.privacy.mode.is_private()
         || settings.reserve_spare_attempts
         || rounds < MIN_ROUNDS
         || settings.spare_attempts > default.max(rounds / 2);
-    if is_reserved { 0 } else { settings.spare_attempts.min(rounds - 1) }
+    if reserves_spare_attempts { 0 } else { settings.spare_attempts.min(rounds - 1) }
 }
 
 #[cfg(test)]

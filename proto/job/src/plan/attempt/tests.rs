@@ -17,7 +17,9 @@ fn version_12(text: &str) -> Plan {
 
 #[test]
 fn spare_attempts_become_empty_rounds_unless_budget_is_reserved() {
-    // `expected` is (charged training attempts, maximum number of empty rounds).
+    // `expected` is (charged training attempts, maximum number of empty rounds). `spare_attempts` defaults to 10.
+    // Budget is reserved for the spare attempts on request, if they exceed both that default and half of the rounds, or
+    // if the job has fewer than four rounds. At least one round must not be empty.
     for (rounds, settings, expected) in [
         (100, "", (100, 10)),
         (100, "spare_attempts = 50", (100, 50)),
@@ -83,7 +85,8 @@ fn allowed_attempt_kinds_depend_on_version_and_operation() {
     assert_eq!(allowed(&local, Operation::Training), [false, true]);
 }
 
-/// The state after a round whose sum has this value in every coordinate.
+/// The state after a round whose sum has this value in every coordinate. Callers pass `5.into()` as `summands` for an
+/// ordinary attempt with five survivors.
 fn apply_constant_sum(job: &Job, state: &ModelState, value: i64, summands: Summands) -> ModelState {
     let length = job.plan().next(state).unwrap().vector_len as usize;
     job.apply(state, &vec![value; length], summands).unwrap()
@@ -105,6 +108,7 @@ fn a_recalibration_survives_empty_rounds() {
     let job = job(&JOB.replace("rounds = 10", training));
     let calibration = job.plan().calibration().unwrap();
     let mut state = job.initial_state();
+    // Run the statistics round and the one training round that precedes the four calibration rounds.
     for _ in 0..2 {
         state = apply_constant_sum(&job, &state, -100_000, 5.into());
     }

@@ -8,8 +8,9 @@ use super::*;
 /// the scale of [-1, 1] x is -0.8, -0.4, 0.6, 0.6.
 fn evaluate_formulas(columns: &[Formula]) -> Vec<Option<f64>> {
     let mut spec = spec();
-    let all = [[1, 0], [0, 1], [2, 0], [0, 2], [1, 1]];
-    let (x, xy) = (moments(&["x"], &[[1, 0], [2, 0]]), moments(&["x", "y"], &all));
+    // Each pair holds the exponents of x and y in one summed product.
+    let exponents = [[1, 0], [0, 1], [2, 0], [0, 2], [1, 1]];
+    let (x, xy) = (moments(&["x"], &[[1, 0], [2, 0]]), moments(&["x", "y"], &exponents));
     let column = "x".to_owned();
     let bands = Key::Bands { column, width: 1.0, first: 0, count: 10, times: 1.0 };
     let numbers = Key::Numbers { column: "x".into(), values: vec![1.0, 3.0, 8.0] };
@@ -101,9 +102,12 @@ fn quantile_includes_negative_counts_but_never_lies_in_their_cells() {
     let column = "x".to_owned();
     let key = Key::Bands { column, width: 2.0, first: 1, count: 4, times: 1.0 };
     let at = |counts: &[f64], at| quantile(counts, &key, at, 0.0);
+    // The counts sum to 15. Their cumulative sum reaches 7.5 after 0.75 bands and 15 after 2.9 bands. The quantile is
+    // `width * (first + bands)`.
     assert_eq!(at(&[10.0, -4.0, 10.0, -1.0], 0.5), Some(2.0 * (1.0 + 0.75)));
     assert_eq!(at(&[10.0, -4.0, 10.0, -1.0], 1.0), Some(2.0 * (1.0 + 2.9)));
     assert_eq!((at(&[-1.0, -2.0], 0.5), at(&[], 0.5)), (None, None));
+    // A last argument of -1 or 1 moves the quantile to the lower or upper end of its band.
     let ends = [-1.0, 1.0].map(|end| quantile(&[10.0, 10.0], &key, 0.4, end));
     assert_eq!(ends, [Some(2.0), Some(4.0)]);
 }

@@ -56,6 +56,8 @@ fn planned_privacy_cost_includes_every_evaluation_attempt() {
         plan("\n[evaluation]\nnoise_multiplier = 10.0\nbins = 4\n"),
         plan(PERIODIC_EVALUATION),
     );
+    // One statistics round and ten training rounds are joined by zero, one or three evaluations. Three attempts are
+    // reserved per evaluation.
     assert_eq!((without.rounds, once.rounds, periodic.rounds), (11, 12, 14));
     let attempts = |plan: &Plan| plan.evaluation().unwrap().attempts;
     assert_eq!((attempts(&once), attempts(&periodic)), (3, 9));
@@ -141,8 +143,8 @@ fn state_with_a_forged_evaluation_history_is_rejected() {
         change(&mut state);
         plan.check_evaluations(&state).unwrap_err().to_string()
     };
-    let evaluations = |state: &mut ModelState| state.evaluations.take().unwrap();
-    assert!(error_after(&|s| drop(evaluations(s))).contains("no evaluations"));
+    let take_evaluations = |state: &mut ModelState| state.evaluations.take().unwrap();
+    assert!(error_after(&|s| drop(take_evaluations(s))).contains("no evaluations"));
     assert!(error_after(&|s| s.evaluations.as_mut().unwrap().sums.truncate(1)).contains("number"));
     assert!(error_after(&|s| s.evaluations.as_mut().unwrap().best = None).contains("best"));
     assert!(
@@ -160,9 +162,9 @@ fn state_with_a_forged_evaluation_history_is_rejected() {
     let error = plan.check_evaluations(&further).unwrap_err().to_string();
     assert!(error.contains("evaluation that ended the job"), "{error}");
     let without = self::job("");
-    let mut foreign = without.initial_state();
-    foreign.evaluations = good.evaluations.clone();
-    assert!(without.plan().check_evaluations(&foreign).is_err());
+    let mut with_unplanned_evaluations = without.initial_state();
+    with_unplanned_evaluations.evaluations = good.evaluations.clone();
+    assert!(without.plan().check_evaluations(&with_unplanned_evaluations).is_err());
 }
 
 #[test]
@@ -171,6 +173,8 @@ fn evaluation_points_report_round_and_metrics() {
     let operation = job.plan().evaluation().unwrap();
     let packed = operation.pack(&operation.to_lanes(&sum(&job, 800)));
     let training = [0; 4];
+    // Each pair is a round number and that round's sum. Round 4 is a training round, and the last evaluation's sum is
+    // empty.
     let sums = [(4, &training[..]), (5, &packed[..]), (10, &packed[..]), (13, &[][..])];
     let points = job.evaluation_points(sums);
     let trained: Vec<_> = points.iter().map(|p| (p.round, p.trained)).collect();
@@ -208,6 +212,8 @@ fn evaluation_counts_persons_once_only_with_a_large_holdout() {
         assert!(!plan.main().counts_once);
         plan.evaluation().unwrap().counts_once
     };
+    // Five agencies with 20,000 records each hold out 20,000 records in total, or 5,000 persons with four records each,
+    // which is exactly `MIN_PERSONS_TO_COUNT_ONCE`.
     assert_eq!([19_999, 20_000].map(|records| once(&persons, records, 11)), [false, true]);
     assert!(!once(&persons, 1_000_000, 10), "manifest version 10 must not count persons once");
     let mut records = persons;

@@ -84,6 +84,7 @@ impl Schedule {
             return Some(Operation::Statistics);
         };
         let last = round + 1 == self.rounds_before_fairness();
+        // Rounds repeat in cycles of `every` training rounds and one evaluation.
         let due =
             self.every.is_some_and(|every| (index + 1).is_multiple_of(every.saturating_add(1)));
         let evaluates = self.evaluations > 0 && (last || due);

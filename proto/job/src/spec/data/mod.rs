@@ -147,7 +147,8 @@ impl DataSpec {
     }
 
     /// Returns the number of standardised columns: the features, followed by a numeric or count label and its exposure.
-    /// Each takes three coordinates of the statistics round. Zero means that there is no statistics round.
+    /// Each column takes three coordinates of the statistics round's vector. A result of zero means that there is no
+    /// statistics round.
     pub fn numeric_count(&self) -> usize {
         self.standardised().count()
     }

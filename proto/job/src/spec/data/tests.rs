@@ -248,6 +248,7 @@ fn text_has_a_context_a_tokenizer_and_no_columns() {
     let spec = parse("text = { column = \"t\", context = 64, tokenizer = { kind = \"bytes\" } }");
     let spec = spec.unwrap();
     assert!(spec.is_language_model());
+    // The inputs are 64 context tokens and the next token. There is one logit per byte value.
     assert_eq!((spec.input_width(), spec.output_width(), spec.numeric_count()), (65, 256, 0));
     let listed = r#"text = { column = "t", context = 8, tokenizer = { kind = "characters", characters = "ab\n" } }"#;
     assert_eq!(parse(listed).unwrap().output_width(), 4);

@@ -5,8 +5,8 @@
 //! round's mean has noise of about `sqrt(rounds) / (mu records)` per weight, where mu is the job's Gaussian privacy
 //! parameter. Over all rounds each weight accumulates noise of `total_step / (mu records)`, and tabular models tolerate
 //! up to [`MAX_WEIGHT_NOISE`]. Without privacy, the same limit on the total step length prevents overfitting on small
-//! tables. Below, a flag in `job.open` is true if the job file omits that setting. The exception is
-//! `job.open.optimiser`, which also requires the file to omit the momentum, both learning rates, `server` and `local`.
+//! tables. Below, a flag in `job.open` is true if the job file omits that setting. `job.open.optimiser` is true only if
+//! the file also omits the momentum, both learning rates, `server` and `local`.
 
 use super::measurements::concentrated_mu;
 use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE};
@@ -205,10 +205,10 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
     };
     // This is the effective rate. It is scaled by `1 - momentum` below, because momentum lengthens every step.
     let mean_rate = total_step / rounds;
-    let (decays, is_private) = (job.open.optimiser, job.privacy.mode.is_private());
+    let (rate_decays, is_private) = (job.open.optimiser, job.privacy.mode.is_private());
     let initial_rate =
-        if decays { 2.0 * mean_rate / (1.0 + FINAL_RATE_FRACTION) } else { mean_rate };
-    let momentum = if decays && !is_private { MOMENTUM } else { training.momentum };
+        if rate_decays { 2.0 * mean_rate / (1.0 + FINAL_RATE_FRACTION) } else { mean_rate };
+    let momentum = if rate_decays && !is_private { MOMENTUM } else { training.momentum };
     let max_rate = if is_private {
         MAX_RATE.0
     } else {
@@ -221,7 +221,7 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
     DefaultSettings {
         rounds: rounds as u32,
         learning_rate: round_to_two_digits(initial_rate) as f32,
-        final_learning_rate: decays
+        final_learning_rate: rate_decays
             .then(|| round_to_two_digits(initial_rate * FINAL_RATE_FRACTION) as f32),
         momentum,
         sampling_rate: round_to_two_digits((TARGET_BATCH_SIZE / records).clamp(0.1, 1.0)),

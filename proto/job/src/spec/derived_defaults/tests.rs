@@ -67,17 +67,17 @@ fn explicit_settings_are_kept_and_defaults_adapt() {
 
 #[test]
 fn momentum_is_the_default_only_without_noise() {
-    let exact = minimal_job().replace(PRIVACY, "mode = \"none\"\n");
-    let step = |text: &str| {
+    let noiseless = minimal_job().replace(PRIVACY, "mode = \"none\"\n");
+    let momentum_and_rate = |text: &str| {
         let training =
             JobSpec::from_toml(text).unwrap().with_resolved_defaults(&[20_000; 5]).training;
         (training.momentum, training.learning_rate)
     };
-    assert_eq!(step(&exact), (0.9, 1.0), "equivalent to a learning rate of 10 without momentum");
-    assert_eq!(step(&minimal_job()).0, 0.0);
+    assert_eq!(momentum_and_rate(&noiseless), (0.9, 1.0), "equivalent to a learning rate of 10 without momentum");
+    assert_eq!(momentum_and_rate(&minimal_job()).0, 0.0);
     // With momentum disabled, the default steps are small enough not to oscillate.
-    let plain = exact.replace("[privacy]", "[training]\nmomentum = 0.0\n[privacy]");
-    assert_eq!(step(&plain), (0.0, 4.0));
+    let without_momentum = noiseless.replace("[privacy]", "[training]\nmomentum = 0.0\n[privacy]");
+    assert_eq!(momentum_and_rate(&without_momentum), (0.0, 4.0));
 }
 
 #[test]
@@ -118,6 +118,7 @@ fn tree_defaults_round_trip_and_capacity_follows_rounds() {
     let file = spec.to_toml().unwrap();
     assert!(!file.contains("trees = "), "{file}");
     assert_eq!(JobSpec::from_toml(&file).unwrap(), spec);
+    // The model's capacity (its maximum number of trees) must grow to cover the additional round.
     spec.choose_rounds(spec.training.rounds + 1);
     spec.resolve_defaults(&[1000; 5]);
     Plan::expected(&spec, &[1000; 5], false).unwrap();

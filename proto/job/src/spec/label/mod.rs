@@ -144,8 +144,9 @@ impl LabelSpec {
         label_column.into_iter().chain(&self.exposure).map(String::as_str)
     }
 
-    /// Describes the missing class if the data contains only one class (index 1 is the positive one). Time-to-event
-    /// data in which every record has an event is acceptable.
+    /// Describes the missing class if `present`, the set of class indices in the data, has only one element. In a
+    /// binary label, index 1 is the positive class. Time-to-event data in which every record has an event is
+    /// acceptable.
     pub fn describe_missing_class(&self, present: &BTreeSet<u32>) -> Option<String> {
         let only = present.first().copied().filter(|_| present.len() == 1)?;
         match (&self.values, only) {

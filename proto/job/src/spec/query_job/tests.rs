@@ -31,6 +31,7 @@ fn agencies() -> Vec<String> {
 #[test]
 fn query_job_has_no_data_model_or_training_section() {
     let spec = JobSpec::from_query(by_port(), "flights", &agencies(), 1e-6).unwrap();
+    // The name is the prefix followed by 12 digits of a hash.
     assert!(spec.name.starts_with("query-") && spec.name.len() == 18, "{}", spec.name);
     assert!(spec.description.starts_with("Of all rows, for each port"), "{}", spec.description);
     let text = canonical_json(&spec).unwrap();

@@ -77,6 +77,8 @@ impl Fairness {
 
 impl Line {
     fn new(checked: &GateResult, line: &GateLine) -> Self {
+        // `line` is the result for one criterion, `line.line` is the criterion, and `by` is the column that defines the
+        // groups.
         let (metric, by) = (line.line.metric, &line.line.by);
         let (kind, allowed) = match (line.line.difference, line.line.ratio) {
             (_, Some(min_ratio)) => ("ratio", format!("at least {min_ratio}")),

@@ -19,7 +19,8 @@ impl Fairness {
         self.groups_section(true, wording, str::to_owned)
     }
 
-    /// Returns all sections, including the attribution, which names agencies.
+    /// Returns all sections, including the attribution, which names each agency with its estimated effect on the
+    /// differences between groups.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
         let groups = self.groups_section(false, Wording::Standard, |word| format!("**{word}**"));
@@ -30,6 +31,7 @@ impl Fairness {
         [groups].into_iter().chain(agencies).collect()
     }
 
+    /// Builds the section that compares the groups. `is_released` is set for readers who already have the model.
     fn groups_section(
         &self,
         is_released: bool,

@@ -1,4 +1,4 @@
-//! Tables of per-group metrics and per-agency attribution, shared by terminals, pages and model cards.
+//! Tables of per-group metrics and per-agency attribution, shared by terminal output, web pages and model cards.
 
 use tributary_job::Wording;
 use tributary_job::evaluation::Interval;

@@ -164,12 +164,12 @@ fn each_file_that_is_changed_missing_added_or_swapped_is_named() {
             files.insert((*name).clone(), golden[*other].clone());
             files.insert((*other).clone(), golden[*name].clone());
             let names = names(&files);
-            let signature = [name, other].iter().any(|item| ***item == SIGNATURE);
-            let both = names.contains(name) && names.contains(other);
+            let is_signature_swapped = [name, other].iter().any(|item| ***item == SIGNATURE);
+            let are_both_reported = names.contains(name) && names.contains(other);
             // If one of the swapped files is the signature, its list of file hashes is unreadable, so only the
             // signature file can be reported.
-            let named = names.iter().any(|name| name == SIGNATURE);
-            assert!(both || (signature && named), "{name}, {other}: {names:?}");
+            let is_signature_reported = names.iter().any(|name| name == SIGNATURE);
+            assert!(are_both_reported || (is_signature_swapped && is_signature_reported), "{name}, {other}: {names:?}");
         }
     }
     let mut files = golden.clone();
@@ -251,7 +251,8 @@ fn inconsistent_release_is_refused_despite_valid_signatures() {
     );
 }
 
-/// Another version may word its documents differently, but they must name the same model, job and datasets.
+/// A release with another `DOCUMENTS_VERSION` may word its provenance documents differently, but they must name the
+/// same model, job and datasets.
 #[test]
 fn documents_of_another_version_must_name_the_same_subject() {
     let (golden, key) = (golden(), FreshSigner::new());

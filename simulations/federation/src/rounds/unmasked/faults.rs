@@ -13,7 +13,9 @@ pub struct Faults {
 
 struct ScheduledFault {
     agency: usize,
+    /// The first round in which the agency can crash. It crashes only when it is in a round's cohort.
     from: u32,
+    /// The fault's `to_round`, or `None` if the agency never restarts.
     to: Option<u32>,
     stage: Stage,
 }

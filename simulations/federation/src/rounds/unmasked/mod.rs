@@ -216,7 +216,7 @@ impl<'a> Federation<'a> {
             let group = if is_training { conditions.group(&cohort, *i, round, seed) } else { 0 };
             Task { agency: *i, group, draws }
         };
-        // Roster order makes the result independent of the thread count.
+        // The tasks are listed in roster order, which makes the result independent of the thread count.
         let tasks: Vec<Task> = survivors.iter().map(task).collect();
         if let Some(sum) = saved_sum {
             return self.certify(&attempt, (&cohort, &survivors), sum, on_round);

@@ -191,6 +191,7 @@ fn assign_by_label(
         let label = rows.unit_rows(unit).first().map_or(0, |row| rows.key(*row));
         units_by_label[label].push(*unit);
     }
+    // A label's Dirichlet concentration is `alpha` times that label's share of the training units.
     let parameter = |label_units: &Vec<u32>| alpha * label_units.len() as f64 / train.len() as f64;
     let parameters: Vec<f64> = units_by_label.iter().map(parameter).collect();
     let equal = vec![1.0 / agencies as f64; agencies];
@@ -224,10 +225,10 @@ fn cumulative_weights(shares: &[f64], units_by_label: &[Vec<u32>]) -> Vec<f64> {
         };
         units_by_label.iter().enumerate().map(add).collect::<Vec<f64>>()
     };
-    let remaining =
+    let cumulative_shares =
         cumulative_sum(&|at, label_units| if label_units.is_empty() { 0.0 } else { shares[at] });
-    if remaining.last().is_some_and(|sum| *sum > 0.0) {
-        return remaining;
+    if cumulative_shares.last().is_some_and(|sum| *sum > 0.0) {
+        return cumulative_shares;
     }
     cumulative_sum(&|_, label_units| label_units.len() as f64)
 }

@@ -60,7 +60,7 @@ impl<'a> Agencies<'a> {
         let silos: Vec<&Dataset> = self.tables.silos.iter().map(|(_, silo)| silo).collect();
         // The one model for all agencies: trained on the pooled rows if the cell has a baseline's training schedule
         // (`passes`), and otherwise federated.
-        let shared = match (cell.method, cell.passes) {
+        let shared_model = match (cell.method, cell.passes) {
             (TrainingMethod::Alone, _) => None,
             (_, Some(passes)) => Some(passes.train(trainer, job, &silos, |_, _, _| Ok(()))?),
             (_, None) => {
@@ -72,11 +72,11 @@ impl<'a> Agencies<'a> {
         let (mut predictions, mut offsets, mut can_train) = (Vec::new(), Vec::new(), Vec::new());
         for ((agency, silo), test) in self.tables.silos.iter().zip(&self.tests) {
             let labels = silo.labels(&all_rows(silo));
-            let (positives, all) =
+            let (positives, row_count) =
                 (labels.iter().filter(|label| **label > 0.5).count(), labels.len());
-            let can_train_alone = positives.min(all - positives) >= MIN_PER_CLASS;
+            let can_train_alone = positives.min(row_count - positives) >= MIN_PER_CLASS;
             can_train.push(can_train_alone);
-            predictions.push(match (&shared, cell.passes) {
+            predictions.push(match (&shared_model, cell.passes) {
                 (Some(model), _) => {
                     // Each agency adapts the shared model by fitting a constant that is added to the logits.
                     offsets.push(fit_offset(&predict_rows(trainer, model, silo)?));
@@ -90,7 +90,7 @@ impl<'a> Agencies<'a> {
                 // Without a model, predict for every test row the fraction of positive labels in the agency's training
                 // rows.
                 _ => (
-                    vec![positives as f32 / all.max(1) as f32; test.len()],
+                    vec![positives as f32 / row_count.max(1) as f32; test.len()],
                     test.labels(&all_rows(test)),
                 ),
             });
@@ -98,7 +98,7 @@ impl<'a> Agencies<'a> {
         let without_offsets = compute_quality(&predictions, &can_train)?;
         (run.quality, run.auc, run.accuracy) =
             (Some(without_offsets), Some(without_offsets.auc), Some(without_offsets.accuracy));
-        run.with_offsets = shared
+        run.with_offsets = shared_model
             .map(|_| compute_quality(&apply_offsets(&predictions, &offsets), &can_train))
             .transpose()?;
         Ok(())

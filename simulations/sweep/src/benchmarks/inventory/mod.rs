@@ -46,7 +46,7 @@ pub struct Options {
     /// Results folder.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Number of seeds for each kind of run.
+    /// Number of seeds for each combination of training method and settings.
     #[arg(long, value_name = "N", default_value_t = 3)]
     pub seeds: u32,
     /// Run a smoke test with one seed and two rounds.

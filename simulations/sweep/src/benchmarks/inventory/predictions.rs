@@ -1,8 +1,8 @@
 //! Predictions for the agencies' descriptions of AI use cases, and the metrics of those predictions, with and without
 //! an offset that each agency fits locally and adds to the shared model's logits.
 //!
-//! The positive rate varies widely between agencies. A model trained at one agency learns that rate for free; the
-//! offset gives a shared model the same information.
+//! The positive rate varies widely between agencies. A model trained at one agency learns that agency's rate from its
+//! training labels; the offset gives a shared model the same information.
 
 use tributary_data::Dataset;
 use tributary_federation::error::SimulationError;
@@ -24,7 +24,8 @@ const NEWTON_STEPS: u32 = 50;
 /// Probabilities and labels of an agency's descriptions.
 pub type Predictions = (Vec<f32>, Vec<f32>);
 
-/// Computes the metrics of all agencies' predictions. `can_train` marks the agencies with enough data to train alone.
+/// Computes the metrics of all agencies' predictions. `can_train` marks the agencies with enough data to train alone;
+/// `own_auc` and `own_accuracy` are means over those of them whose rows have both classes.
 ///
 /// # Errors
 /// If a metric is undefined because predictions are not finite or all rows have the same class.
@@ -122,6 +123,7 @@ mod tests {
         let labels: Vec<f32> = (0..100).map(|i| f32::from(u8::from(i < 80))).collect();
         let uninformative = (vec![0.5; 100], labels.clone());
         let positive_offset = fit_offset(&uninformative);
+        // A positive rate of 0.8 corresponds to odds of 4.
         assert!((positive_offset - 4.0_f64.ln()).abs() < 0.05, "{positive_offset}");
         assert!((apply_offsets(&[uninformative], &[positive_offset])[0].0[0] - 0.8).abs() < 0.01);
         let offset_without_positives = fit_offset(&(vec![0.5; 100], vec![0.0; 100]));

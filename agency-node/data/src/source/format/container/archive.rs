@@ -15,7 +15,8 @@ use crate::source::part::choice_needed;
 /// Size in bytes of each chunk that the unpacking thread sends to the reader.
 const CHUNK_BYTES: u64 = 1 << 18;
 
-/// Extensions of companion files, which are never the table itself: documentation, import scripts and catalogs.
+/// Extensions of companion files, which are never the table itself: documentation, import scripts and SAS format
+/// catalogs.
 const COMPANIONS: [&str; 16] = [
     "pdf", "doc", "docx", "rtf", "md", "htm", "html", "xml", "sas", "sas7bcat", "do", "dct", "sps",
     "r", "db", "ini",
@@ -66,7 +67,8 @@ pub(super) fn kind(path: &Path) -> Result<Container, DataError> {
     )))
 }
 
-/// Unpacks a member into `consume`, which returns whether it wants more. The member's checksum and declared size are verified.
+/// Unpacks a member and passes each chunk to `consume`, which returns whether to continue. The member's checksum and
+/// declared size are verified.
 pub(in crate::source) fn unpack(
     archive: &mut Archive,
     index: usize,

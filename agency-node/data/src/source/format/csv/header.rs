@@ -1,8 +1,9 @@
 //! Detects the header and delimiter of a CSV file.
 //!
-//! The delimiter is detected from the header alone. The number of title lines above it, and the end of a quoted column
-//! name, also depend on the lines below. A node therefore detects the numbers of title lines and header lines once,
-//! when the dataset is registered, and stores both. Otherwise a record could change which line is the header.
+//! The delimiter is detected from the header alone. The number of title lines above the header, and the end of a quoted
+//! column name, also depend on the lines below the header. A node therefore detects the numbers of title lines and
+//! header lines once, when the dataset is registered, and stores both. Otherwise a record could change which line is
+//! the header.
 
 use std::io::Read;
 
@@ -93,10 +94,10 @@ fn detect(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
 /// lines above the header in the first result that differs.
 fn detect_without_a_row(lines: &[&[u8]], found: (usize, u8), fixed: Option<u8>) -> Option<usize> {
     // A row ends with the line on which all of its quotation marks are closed.
-    let mut is_in_text = false;
+    let mut is_in_quotes = false;
     let ends = lines.iter().enumerate().skip(found.0).filter_map(|(at, line)| {
-        is_in_text ^= has_open_quote(line);
-        (!is_in_text && !line.is_empty()).then_some(at + 1)
+        is_in_quotes ^= has_open_quote(line);
+        (!is_in_quotes && !line.is_empty()).then_some(at + 1)
     });
     let ends: Vec<usize> = ends.collect();
     // Skip a table with a single row: without that row it would be empty, and could not be registered.
@@ -234,7 +235,7 @@ mod tests {
         let mut records = RecordReader::new(text.as_bytes(), b',').unwrap();
         let (header, HeaderPosition { above, lines, .. }) =
             read(&mut records, false, None, None).unwrap();
-        // The stored format gives the same result without detection.
+        // Passing the detected numbers of title lines and header lines gives the same result.
         let mut second_reader = RecordReader::new(text.as_bytes(), b',').unwrap();
         let (known, _) = read(&mut second_reader, false, Some(above), Some(lines)).unwrap();
         assert!(

@@ -7,7 +7,7 @@ use memchr::{memchr, memchr_iter, memchr2};
 /// Bytes that are read at a time.
 pub(super) const CHUNK: usize = 1 << 18;
 
-/// Maximum line length in bytes. The remainder is treated as the next line.
+/// Maximum line length in bytes. The remainder of a longer line is treated as the next line.
 const MAX_LINE_BYTES: usize = 64 << 20;
 
 /// A line reader. Its methods take and return byte offsets relative to the start of the next line.
@@ -16,7 +16,9 @@ pub(super) struct Lines<R> {
     buffer: Vec<u8>,
     /// The offset of the next line in `buffer`.
     at: usize,
+    /// Whether `source` has been read to its end. `buffer` may still hold unconsumed lines.
     ended: bool,
+    /// The number of the next line, 1-based.
     number: u64,
     /// The line terminator: a line feed, or a carriage return in files whose lines end with a carriage return and no
     /// line feed.

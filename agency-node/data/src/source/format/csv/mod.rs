@@ -76,7 +76,7 @@ pub struct CsvTable<R> {
     /// The index of each selected column in the header.
     positions: Vec<usize>,
     record: Record,
-    /// The all-empty rows between other rows, as (number of rows, line number of the first).
+    /// The all-empty rows that precede a non-empty row, as (number of rows, line number of the first).
     blank: (u64, u64),
     /// Like `blank`, for the all-empty rows since the last non-empty row.
     blank_since: (u64, u64),
@@ -273,7 +273,7 @@ impl<R: Read> Table for CsvTable<R> {
     }
 
     fn notes(&self) -> Notes {
-        let (rule, lost) = self.records.evidence.best_rule();
+        let (rule, misread_rows) = self.records.evidence.best_rule();
         // A rule that requires a quoted cell in every row (`quoted`) permits multi-line cells even if none has
         // occurred yet.
         let multiline = self.records.seen_multiline || rule.quoted;
@@ -285,7 +285,7 @@ impl<R: Read> Table for CsvTable<R> {
             text_rule: multiline.then_some(rule),
             quoting: None,
         };
-        let misread_multiline_rows = Some(lost).filter(|(rows, _)| multiline && *rows > 0);
+        let misread_multiline_rows = Some(misread_rows).filter(|(rows, _)| multiline && *rows > 0);
         let blank = Some(self.blank).filter(|(rows, _)| *rows > 0);
         let structure = Structure {
             quotes: self.records.quotes,

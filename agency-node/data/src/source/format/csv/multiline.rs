@@ -7,9 +7,9 @@
 //!
 //! - With `whole_rows`, a line that has all cells of a row is a row. A row is then read identically whichever rows are
 //!   added, changed or removed around it, so its author can affect only that row.
-//! - In narrow tables, continuation lines may look like rows. If every row has a quoted cell (`quoted`), continuation
-//!   lines can still be recognised: writers double each quotation mark within a cell, so an apparent quoted cell on a
-//!   continuation line contains nothing but quotation marks.
+//! - In narrow tables (those with few columns), continuation lines may look like rows. If every row has a quoted cell
+//!   (`quoted`), continuation lines can still be recognised: writers double each quotation mark within a cell, so an
+//!   apparent quoted cell on a continuation line contains nothing but quotation marks.
 //! - In other narrow tables, only lines that open a quoted cell are certain to start a row. One row still cannot affect
 //!   properly quoted rows: its stray opening mark cannot pair with their closing marks, because their own opening marks
 //!   come first. Only two rows with stray marks can absorb the rows between them. They absorb at most `rows` rows, the

@@ -29,10 +29,12 @@ pub(crate) struct FixedWidthTable<R> {
     source: BufReader<Utf8Reader<R>>,
     layout: Layout,
     selected: Vec<Span>,
+    /// The current line, without its line break.
     text: Vec<u8>,
     /// The byte offset of each character of `text` and of its end. Empty if each character is one byte.
     offsets: Vec<usize>,
     line: u64,
+    /// The number of lines to skip at the start of the file.
     lines_above: u64,
     keeps_blank_rows: bool,
     /// Whether a short, unterminated last line is a defect. This is false for a registered dataset, where a row must be

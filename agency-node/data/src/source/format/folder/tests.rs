@@ -15,6 +15,7 @@ fn write(root: &Path, name: &str, bytes: &[u8]) {
     fs::write(path, bytes).unwrap();
 }
 
+/// Returns each row's selected cells joined by `|`, or `N defect` if the file of row number N is unusable.
 fn rows(mut table: Folder, columns: &[&str]) -> Vec<String> {
     table.select(&columns.iter().map(|c| (*c).to_owned()).collect::<Vec<_>>()).unwrap();
     let (mut row, mut scratch, mut out) = (Row::default(), Vec::new(), Vec::new());

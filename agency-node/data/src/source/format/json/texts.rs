@@ -1,4 +1,5 @@
-//! Visits every string of a JSON line with its column name, without a prior selection of columns.
+//! Visits the non-empty string values of a JSON line with their column names, without a prior selection of columns.
+//! Strings in arrays or nested beyond `MAX_DEPTH` are skipped.
 
 use std::borrow::Cow;
 use std::fmt;

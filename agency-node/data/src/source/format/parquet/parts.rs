@@ -58,6 +58,7 @@ pub struct ParquetFolder {
     open: Option<(ParquetTable, Part)>,
     /// For each selected column, whether the open file provides it.
     available: Vec<bool>,
+    /// The number of rows that `next` has returned, over all files.
     rows: u64,
     /// The selected columns that contain UTC timestamps in any file that has been opened.
     instants: Vec<String>,
@@ -207,7 +208,8 @@ impl ParquetFolder {
             self.instants = distinct(self.instants.drain(..).chain(table.notes().instants));
             (self.open, self.available) = (Some((table, part)), available);
         };
-        // An I/O error does not depend on a file's content, so it is always reported.
+        // An unregistered folder (one with a `schema`) reports every error. An I/O error does not depend on a file's
+        // content, so it is always reported.
         if self.schema.is_some() || matches!(error, DataError::Io { .. }) {
             return Err(error);
         }
@@ -404,6 +406,7 @@ mod tests {
             std::fs::write(path(&root, metadata_file), "x").unwrap();
         }
         assert_eq!(parquet_parts(&root).len(), 3);
+        // The helper `parquet` writes `who` as each file's first column and `ill` as its last.
         let mut table = open(&root, ReadOptions::from_path(&root)).unwrap();
         assert!(table.names().unwrap().ends_with(&["ill".into(), "year".into(), "ward".into()]));
         table.select(&["Year".into(), "who".into(), "ward".into()]).unwrap();

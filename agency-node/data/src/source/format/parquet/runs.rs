@@ -183,7 +183,8 @@ mod tests {
             let byte = |at: usize| {
                 (0..8).map(|bit_index| bit(8 * at + bit_index) << bit_index).sum::<u8>()
             };
-            // Three groups of eight bit-packed values, then the maximum value repeated 200 times.
+            // Three groups of eight bit-packed values, then the maximum value repeated 200 times. The run headers are
+            // `7 = 3 << 1 | 1` and `[0x90, 3]`, the varint of `200 << 1`.
             let mut bytes = vec![7];
             bytes.extend((0..3 * width).map(byte).chain([0x90, 3]));
             bytes.extend(&max_value.to_le_bytes()[..width.div_ceil(8)]);

@@ -57,7 +57,7 @@ impl MergedSchema {
     /// [`DataError::Malformed`] if a file is not Parquet, or an error if the files have no column in common.
     pub(super) fn from_files(folder: &Path, files: &[&Path]) -> Result<Self, DataError> {
         let (mut names, mut stats_by_column) = (Vec::new(), HashMap::<String, ColumnStats>::new());
-        let mut total = 0_u64;
+        let mut total_rows = 0_u64;
         for file in files {
             let table = open_part(file)?;
             let metadata = table.reader.metadata().file_metadata();
@@ -66,7 +66,7 @@ impl MergedSchema {
                 (u64::try_from(metadata.num_rows()).unwrap_or(0), HashSet::new());
             for column in metadata.schema_descr().columns() {
                 let name = column.path().string();
-                let found = ColumnClass::from_descriptor(column);
+                let column_class = ColumnClass::from_descriptor(column);
                 let stats = stats_by_column.entry(name.clone()).or_insert_with(|| {
                     names.push(name.clone());
                     let lacks = files.first().filter(|first| *first != file);
@@ -77,7 +77,7 @@ impl MergedSchema {
                         ..ColumnStats::default()
                     }
                 });
-                stats.add(found, rows, file);
+                stats.add(column_class, rows, file);
                 file_columns.insert(name);
             }
             for (_, stats) in
@@ -85,7 +85,7 @@ impl MergedSchema {
             {
                 stats.first_file_without.get_or_insert_with(|| file.to_path_buf());
             }
-            total = total.saturating_add(rows);
+            total_rows = total_rows.saturating_add(rows);
         }
         let mut merged = Self::default();
         for name in names {
@@ -100,7 +100,7 @@ impl MergedSchema {
             else {
                 continue;
             };
-            let is_majority = |rows: u64| rows > total.saturating_sub(rows);
+            let is_majority = |rows: u64| rows > total_rows.saturating_sub(rows);
             let is_tied =
                 !is_majority(readable_rows) && is_majority(readable_rows.saturating_add(1));
             if is_tied && readable_rows > 0 {
@@ -122,7 +122,8 @@ impl MergedSchema {
         Ok(merged)
     }
 
-    /// Returns the error for a column that only some files have, or `None` for any other column.
+    /// Returns the error for a column that is excluded because the files that have it hold at most half of all rows, or
+    /// `None` for any other column.
     pub(super) fn partial_column_error(&self, column: &str, folder: &Path) -> Option<DataError> {
         let names: Vec<&String> = self.partial.keys().collect();
         let at = Names::new(names.iter().map(|name| name.as_bytes())).find(column).ok()?;

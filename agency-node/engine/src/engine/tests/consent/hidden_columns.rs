@@ -13,7 +13,8 @@ fn a_job_reads_a_hidden_column_only_if_a_steward_has_approved_it() {
         federation.engines[0].set_cards(card(columns));
         federation.answer(0)
     };
-    // Column names are case-insensitive, so hiding `X` also hides `x`.
+    // This node's policy requires no approval, so it refuses a job that reads a hidden column. The job reads `x` and
+    // `y`, but not `z`. Column names are case-insensitive, so hiding `X` also hides `x`.
     let hidden_x = "X = { hidden = true }";
     assert_eq!(refusal_code_of(&answer(hidden_x)), RefusalCode::SchemaMismatch);
     assert_eq!(refusal_code_of(&answer("y = { hidden = true }")), RefusalCode::SchemaMismatch);

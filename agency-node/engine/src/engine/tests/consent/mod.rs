@@ -71,6 +71,7 @@ impl ConsentFixture {
         self.federation.job.hash().to_string()
     }
 
+    /// Approves the job for `v1`, the dataset's initial version.
     pub(super) fn approve(&mut self, expires: &str) {
         self.approve_version("v1", expires);
     }
@@ -92,6 +93,7 @@ impl ConsentFixture {
         self.sync_consent();
     }
 
+    /// Offers the job to the first agency and returns its decision.
     pub(super) fn answer(&mut self) -> JobDecision {
         self.federation.answer(0)
     }
@@ -174,6 +176,7 @@ fn query_awaiting_approval_does_not_block_other_queries() {
     for i in 1..5 {
         assert_eq!(fixture.federation.answer(i), JobDecision::Accepted);
     }
+    // A different nonce makes a second query, which runs while the first awaits approval.
     fixture.federation.change(|manifest| manifest.nonce = "01".into());
     fixture.approve("2026-01-31T00:00:00Z");
     fixture.assert_all_accept();
@@ -565,6 +568,7 @@ fn rounds_run_within_the_hours_and_the_job_waits_outside_of_them() {
         |fixture: &mut ConsentFixture| fixture.federation.time = time_at("2026-01-02T06:00:00Z");
     assert_eq!(run_with_upload_hook(&mut fixture, advance_past_hours), 1);
     assert_eq!(charge_count(&fixture), 1);
+    // The node reconnects and is offered the job again.
     fixture.federation.engines[0].hello("again");
     assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::OutsideHours);
     assert_eq!(fixture.federation.reconsider(0), []);

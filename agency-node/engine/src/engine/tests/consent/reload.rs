@@ -74,7 +74,7 @@ fn failed_reload_is_retried_with_backoff_until_the_job_resumes() {
     assert_eq!((only_answer(&sent), load_attempts), (JobDecision::Accepted, 5));
 }
 
-/// The approval covers only the earlier version.
+/// The data steward's approval covers only the version of the dataset from before the replacement.
 #[test]
 fn dataset_replaced_during_loading_needs_a_new_approval() {
     let mut fixture = ConsentFixture::new();

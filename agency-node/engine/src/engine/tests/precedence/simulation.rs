@@ -49,7 +49,7 @@ struct SimulatedJob {
 }
 
 struct Agency {
-    /// Whether the node ignores the jobs' precedence ranks, as nodes of earlier releases do.
+    /// Whether the node ignores the jobs' precedence ranks, as nodes of earlier software versions do.
     ignores_ranks: bool,
     policy: Policy,
     consent: Consent,
@@ -283,7 +283,8 @@ impl Simulation {
         }
     }
 
-    /// Runs the simulation and returns each job's outcome, which is `None` for a deadlocked job.
+    /// Runs the simulation and returns each job's outcome, which is `None` for a deadlocked job. If `breaks_deadlocks`
+    /// is set, the aggregator ends the younger job of each deadlock that it detects.
     fn run(mut self, breaks_deadlocks: bool) -> Vec<Option<Outcome>> {
         for _ in 0..RANDOM_EVENTS {
             let agency = self.random_below(AGENCIES);

@@ -226,11 +226,11 @@ pub(crate) fn audit(path: &Path, key: &str) -> anyhow::Result<()> {
 /// Restores the ledger's missing entries from an export.
 pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<()> {
     let storage = dir.storage_unchecked().await?;
-    let (lines, saved) = (storage.ledger_lines().await?, read_lines(path)?);
-    let entries = parse_entries(&saved)?;
-    check_lines(&saved, &dir.identity()?.verifying_key())?;
+    let (lines, exported_lines) = (storage.ledger_lines().await?, read_lines(path)?);
+    let entries = parse_entries(&exported_lines)?;
+    check_lines(&exported_lines, &dir.identity()?.verifying_key())?;
     ensure!(
-        lines.len() <= saved.len() && lines.iter().zip(&saved).all(|(a, b)| a == b),
+        lines.len() <= exported_lines.len() && lines.iter().zip(&exported_lines).all(|(a, b)| a == b),
         "{} does not extend this budget ledger; nothing was changed",
         path.display()
     );
@@ -244,12 +244,12 @@ pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
         );
     }
     // If the head file exists, the check above has shown that the export is complete.
-    let has_head = storage.ledger_head().read()?.is_some();
+    let has_head_file = storage.ledger_head().read()?.is_some();
     let mut ledger = BudgetLedger::replay(&entries)?;
     let missing = entries.get(lines.len()..).unwrap_or_default();
     storage.append_all(missing).await?;
     end_jobs(dir, &storage, Some(&mut ledger), ROLLBACK_END_REASONS).await?;
-    if has_head {
+    if has_head_file {
         // Close the jobs that are open only in the restored ledger entries. The node's database is a copy from before
         // those jobs began, so the database lacks the data to resume them.
         let open = ledger.accounts().values().flat_map(|account| account.open.keys());
@@ -301,7 +301,8 @@ pub(crate) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns whether the node refuses to connect because of another ledger.
+/// Returns whether the node refuses to connect because the aggregator has seen a different or longer ledger of this
+/// agency.
 async fn is_halted(storage: &Storage) -> anyhow::Result<bool> {
     Ok(storage.halt().await?.is_some_and(|halt| halt.why.is_some()))
 }
@@ -310,16 +311,16 @@ async fn is_halted(storage: &Storage) -> anyhow::Result<bool> {
 pub(crate) async fn accept_head(dir: &DataDir, head: &str) -> anyhow::Result<()> {
     let storage = dir.storage_unchecked().await?;
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-    let (is_missing, halted) =
+    let (is_head_file_missing, halted) =
         (storage.ledger_head().read()?.is_none(), is_halted(&storage).await?);
     ensure!(
-        is_missing || halted,
+        is_head_file_missing || halted,
         "{} exists: a head can be accepted only if this file is missing",
         storage.ledger_head().path().display()
     );
     let actual_head = head_text(ledger.head());
     ensure!(actual_head == head, "the budget ledger's head is {actual_head}; nothing was changed");
-    if is_missing {
+    if is_head_file_missing {
         storage.ledger_head().set(ledger.head())?;
         println!("{} was recreated", storage.ledger_head().path().display());
     } else {

@@ -241,8 +241,8 @@ pub(crate) async fn study_exposure_warning(
     }))
 }
 
-/// Checks a card against the table. Missing columns are errors, and bounds that equal the records' extremes give
-/// warnings.
+/// Checks a card against the table. Missing columns are errors. Returns warnings about bounds that equal a column's
+/// smallest or largest value, about cells of the wrong type, and about hidden columns that the mapping exposes.
 fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<Vec<String>> {
     if card.columns.is_empty() {
         return Ok(Vec::new());
@@ -299,7 +299,8 @@ fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<
     Ok(warnings)
 }
 
-/// Returns a warning if most cells of a column do not have the card's type. They would silently count as missing.
+/// Returns a warning if most cells of a column do not have the type that the card states for it. Those cells would
+/// silently count as missing.
 fn unparsed_cells_warning(
     name: &str,
     column: &ColumnCard,

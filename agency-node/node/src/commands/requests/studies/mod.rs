@@ -83,7 +83,7 @@ impl OfferedStudy {
         StudyBrief { requester: requester.cloned(), ..brief }
     }
 
-    /// Returns problems with the dataset, for the steward only.
+    /// Returns warnings about the dataset's columns, which are shown only to the steward.
     pub(crate) fn warnings(&self, context: &CommandContext) -> Vec<String> {
         let dataset = &self.study.dataset;
         let row = context.datasets.iter().find(|row| row.name == *dataset);

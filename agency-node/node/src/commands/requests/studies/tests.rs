@@ -25,6 +25,7 @@ async fn find_study(context: &CommandContext, hash: &str) -> OfferedStudy {
     find(context, &hash[..8]).await.unwrap().unwrap()
 }
 
+/// Returns the terms of a 30-day approval. With `any_version`, it covers all versions of the dataset.
 fn thirty_days(any_version: bool) -> ApprovalTerms<'static> {
     ApprovalTerms { expires: days(30), any_version, own_networks: false, expected_version: None }
 }
@@ -52,6 +53,7 @@ async fn study_approval_expires_with_the_study_and_can_be_revoked() {
     record_refusal(&after, &hash, "another purpose", true).await.unwrap();
     let after = context(&dir).await;
     assert_eq!(study.state(&after).state, "denied");
+    // The revoked study appears only when all studies are listed.
     assert!(list(&after, false).await.unwrap().is_empty());
     assert_eq!(list(&after, true).await.unwrap().len(), 1);
     let lines = after.storage.audit_lines().await.unwrap().concat();
@@ -92,6 +94,7 @@ async fn invalid_study_approval_is_not_stored() {
         assert!(error.contains(expected_text), "{error}");
         assert!(context(&dir).await.consent.decisions.is_empty(), "{expected_text}");
     };
+    // The fixture's policy lets only Jane approve, for at most 40 days.
     assert_refused(&joe, thirty_days(true), "may not approve").await;
     assert_refused(&jane, ApprovalTerms { expires: days(41), ..thirty_days(true) }, "40 days")
         .await;

@@ -175,6 +175,7 @@ impl NodeDiagnostics<'_> {
     /// Checks that enough keys are pinned for a job. This is all that can be checked if the roster is unavailable.
     fn count_pins(&self, report: &mut Report, consent: &Consent) {
         let Some(policy) = self.policy.filter(|_| self.needs_pins()) else { return };
+        // This node counts towards `min_survivors`, but does not pin its own key.
         let (pinned, needed) =
             (consent.peers.len(), usize::from(policy.min_survivors).saturating_sub(1));
         if pinned < needed {

@@ -1,4 +1,5 @@
-//! The thread that drives the connection. It fetches rows until the end, or until the receiver is dropped.
+//! The thread that drives a PostgreSQL connection. It fetches rows until the result ends or the consumer drops the
+//! receiver.
 
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::{Duration, Instant};
@@ -35,15 +36,15 @@ pub(super) enum RowRequest {
     Columns(Vec<usize>),
     /// A statement's rows through a cursor, with the timeout applied to each fetch. No further request may follow.
     Cursor(String),
-    /// A statement's rows without a cursor, which allows parallel workers.
+    /// A statement's rows without a cursor, so that PostgreSQL can use parallel workers.
     Statement(String),
 }
 
 /// A failure to read rows.
 pub(super) struct Failure {
     pub(super) text: String,
-    /// True if the connection is still usable and the statement either failed by itself or timed out. False if someone
-    /// cancelled the statement.
+    /// True if the connection is still usable and the statement either raised an SQL error or timed out. False if the
+    /// statement was cancelled on the server.
     pub(super) is_recoverable: bool,
 }
 

@@ -1,9 +1,10 @@
 //! Generates the SQL for a researcher's query, wrapped around the agency's own query.
 //!
 //! The researcher's query contributes numbers to the SQL, but never text: the strings in an `IN` list are values read
-//! from the database. Columns are named by position: `c0`, `c1`. No cell may make a statement fail. PostgreSQL raises
-//! errors where IEEE 754 overflows or underflows, so numbers are clamped before any arithmetic. The arithmetic is the
-//! same as when the node sums the rows itself, in the same order and in `float8`, so the results are bit-identical.
+//! from the database. Columns are named by position: `c0`, `c1`. A statement must not fail, whatever values the table's
+//! cells hold. PostgreSQL raises errors where IEEE 754 overflows or underflows, so numbers are clamped before any
+//! arithmetic. The arithmetic is the same as when the node sums the rows itself, in the same order and in `float8`, so
+//! the results are bit-identical.
 
 use tributary_data::query::pushdown::{
     Classes, FIXED_POINT_SCALE, Factor, Periods, ResultShape, Selection,
@@ -35,12 +36,12 @@ impl Source<'_> {
         };
         // Give each column's numeric value an alias (`x0`, `x1`), because the summed products use it repeatedly. The
         // planner inlines the aliases.
-        let mut numbers = vec!["*".to_owned()];
+        let mut inner_columns = vec!["*".to_owned()];
         let (mut keys, mut outputs) = (Vec::new(), Vec::new());
         for (at, classes) in columns {
             let number = format!("{} AS x{at}", self.type_of(*at).number(&format!("c{at}")));
-            if matches!(classes, Classes::Numbers { .. }) && !numbers.contains(&number) {
-                numbers.push(number);
+            if matches!(classes, Classes::Numbers { .. }) && !inner_columns.contains(&number) {
+                inner_columns.push(number);
             }
             let mut key = |key: String| {
                 keys.push(key);
@@ -61,7 +62,7 @@ impl Source<'_> {
             "SELECT {} FROM (SELECT {} FROM (SELECT {} FROM {} WHERE {condition}) AS r GROUP BY {group_by}) AS g",
             list(outputs),
             list(values),
-            list(numbers),
+            list(inner_columns),
             self.table(),
         )
     }
@@ -200,8 +201,8 @@ impl Source<'_> {
     }
 }
 
-/// Returns the SQL for the fixed-point sum of a product. The sum is exact, because PostgreSQL sums `int8` values as
-/// `numeric`.
+/// Returns the SQL for the fixed-point sum of a product. `ceil(x - 0.5)` rounds each row's term to the nearest integer,
+/// with ties rounded down. The sum is exact, because PostgreSQL sums `int8` values as `numeric`.
 fn sum(factors: &[Factor]) -> String {
     let powers = factors.iter().flat_map(|factor| vec![scaled(factor); usize::from(factor.power)]);
     let product = powers.collect::<Vec<_>>().join(" * ");

@@ -46,6 +46,7 @@ fn success_response() -> (u16, String) {
     (200, String::new())
 }
 
+/// Returns an error response whose body includes the secret `hunter2`, which error messages must not repeat.
 fn error_response(status: u16, code: &str) -> (u16, String) {
     (status, format!("<Error><Code>{code}</Code><Token-0>hunter2</Token-0></Error>"))
 }
@@ -154,8 +155,8 @@ async fn credentials_are_renewed_early_and_outlast_a_failing_token_service_until
         (200, "<html>".to_owned()),
     ]);
     let session = RoleSession::new(identity(sts, dir.path().join("token")), None).unwrap();
-    // Each case is a minute and the expected access key. Renewal is due at minute 30. It fails at minute 31, is not
-    // retried immediately, and succeeds at minute 40.
+    // Each case is a minute and the expected access key. Renewal is due at minute 30, halfway through the first key's
+    // lifetime. The renewal fails at minute 31, is not retried immediately, and succeeds at minute 40.
     for (at, key) in [(0, "one"), (29, "one"), (31, "one"), (31, "one"), (40, "two")] {
         assert_eq!(session.credentials_at(minute(at)).await.unwrap().key_id, key, "minute {at}");
     }

@@ -101,12 +101,14 @@ fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Res
     let mut runner = Runner::new(plan, federation, hub, dir)?;
     let setup_s = runner.set_up()?;
     let warm_up = runner.run_round()?;
+    // The bytes received from the nodes (`up`) and sent to them (`down`) so far are excluded from the measurements.
     let (up, down) = (runner.hub.up, runner.hub.down);
     let (cpu_at_start, started) = (CpuTime::current(), Instant::now());
     let rounds = (0..plan.rounds).map(|_| runner.run_round()).collect::<Result<Vec<_>>>()?;
     let wall = started.elapsed().as_secs_f64();
     let timed_rounds = rounds.len();
     let aggregator_cpu = (CpuTime::current() - cpu_at_start).divided_by(timed_rounds);
+    // `nodes_cpu` is cumulative, so the CPU time of a round is the difference from the round before it.
     let mut all_nodes_cpu = CpuTime::default();
     for pair in [&warm_up].into_iter().chain(&rounds).collect::<Vec<_>>().windows(2) {
         if let [before, after] = pair {

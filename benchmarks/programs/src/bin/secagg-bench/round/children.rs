@@ -97,8 +97,8 @@ impl Children {
         fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
     }
 
-    /// Returns the failed processes, likely causes first: nodes before the aggregator, and killed processes before
-    /// those that exited.
+    /// Returns the failed processes, likely causes first: processes killed by a signal before those that exited, and
+    /// within each of these groups, nodes before the aggregator.
     fn poll_failures(&mut self) -> Result<Vec<Failure>> {
         let mut failed = Vec::new();
         for process in self.processes.iter_mut().rev() {

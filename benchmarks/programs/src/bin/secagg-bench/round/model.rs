@@ -24,7 +24,7 @@ pub struct Model {
 }
 
 impl Model {
-    /// Creates the initial model.
+    /// Creates the initial model, which has `dim` parameters.
     pub fn initial(dim: u32, scratch: Scratch) -> Self {
         let mut bytes = scratch.spool(4 * dim as usize);
         for first in (0..dim).step_by(CHUNK_LANES) {

@@ -44,7 +44,7 @@ impl Graph {
         self.shapes_for(0)
     }
 
-    /// Infers shapes for a vocabulary of `tokens`, which embedding tables must cover.
+    /// Infers shapes for a vocabulary of size `tokens`, which embedding tables must cover.
     pub(super) fn shapes_for(&self, tokens: u64) -> Result<Vec<Shape>, SpecError> {
         let mut scope = Scope::new(self, tokens)?;
         for step in &self.steps {

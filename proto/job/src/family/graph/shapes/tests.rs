@@ -1,4 +1,5 @@
-//! Tests of each step's output shape and errors, with sizes from PyTorch's documentation where available.
+//! Tests of each step's output shape and errors, with sizes from PyTorch's documentation where available. Operands such
+//! as `x`, `y` and `mask` are value indices: the network's inputs are numbered from 0, followed by the steps' outputs.
 
 use serde_json::{Value as Json, json};
 
@@ -87,11 +88,11 @@ fn convolutions_have_the_sizes_of_pytorch() {
     ] {
         assert_rejected(image, weight, conv(extra_fields), expected);
     }
-    let wide = json!({ "transposed": true, "output_padding": [1, 1] });
+    let excess_output_padding = json!({ "transposed": true, "output_padding": [1, 1] });
     assert_rejected(
         image,
         &[("w", &[16, 8, 3, 3])],
-        conv(wide),
+        conv(excess_output_padding),
         "the output for [1, 16, 6, 6] is empty or invalid: use less",
     );
     let bias: Tensors<'_> = &[("w", &[8, 16, 3, 3]), ("b", &[9])];
@@ -312,9 +313,9 @@ fn attention_needs_queries_keys_and_values_that_fit() {
         attention(json!({})),
         "`q`, `k` and `v` need at least two dimensions each",
     );
-    let large: [&[u32]; 4] = [&[1, 7, 4], &[1, 9, 4], &[1, 9, 3], &[1, 2, 7, 9]];
+    let with_oversized_mask: [&[u32]; 4] = [&[1, 7, 4], &[1, 9, 4], &[1, 9, 3], &[1, 2, 7, 9]];
     assert_rejected(
-        &large,
+        &with_oversized_mask,
         &[],
         attention(json!({ "mask": 3 })),
         "a mask of shape [1, 2, 7, 9] does not match",
@@ -444,6 +445,7 @@ fn embedding_indices_allow_lookup_but_no_arithmetic() {
             { "shape": [1, 4] },
         ]);
         let network = network(inputs, tensors, steps);
+        // The vocabulary has nine tokens.
         network.shapes_for(9).map_err(|error| error.problem)
     };
     let embedding = |x: u32| json!({ "op": "embedding", "x": x, "weight": "w" });

@@ -15,9 +15,9 @@ use crate::fairness::ATTRIBUTION_NOISE_FACTOR;
 use crate::release::schedule::Schedule;
 use crate::version::{has_holdout_split, has_target_epsilon};
 
-/// Share of the privacy budget for feature means and variances, which raises the training noise by 4 %. On three tables
-/// of 4,000 to 9,000 records, half this share lowered the AUC of networks by up to 0.006, because more variances fell
-/// below the smallest variance that can be measured under the noise.
+/// Share of the privacy budget for feature means and variances. Withholding this share from training raises the
+/// training noise by 4 %. On three tables of 4,000 to 9,000 records, half this share lowered the AUC of networks by up
+/// to 0.006, because more variances fell below the smallest variance that can be measured under the noise.
 const STATISTICS_SHARE: f64 = 0.08;
 
 /// Share of the budget for the two fairness attribution rounds (direction and attribution), which read training
@@ -99,7 +99,7 @@ impl OpenNoise {
         self.set_fairness(job, resolved.fairness.as_ref().map(|section| section.noise_multiplier));
     }
 
-    /// Chooses the unset noise multipliers once the number of training rounds is known.
+    /// Chooses the open noise multipliers once the number of training rounds is known.
     pub(super) fn fill(self, job: &mut JobSpec) {
         let is_open = self.statistics || self.is_pending();
         let Some(budget) = is_open.then(|| budget(job)).flatten() else { return };

@@ -202,21 +202,21 @@ impl<R: Read> RecordReader<R> {
         end: Option<usize>,
         record: &mut Record,
     ) -> io::Result<Result<usize, RecordStatus>> {
-        let (first, escape) =
+        let (first_line, escape) =
             parse_first_line(self.lines.slice(0, end), self.delimiter, self.width, record);
-        let shape = LineShape::new(first, record, self.width);
+        let shape = LineShape::new(first_line, record, self.width);
         let is_accepted = match self.multiline {
             MultilineMode::Detect(_) => true,
-            MultilineMode::SingleLine => first.open.is_none(),
+            MultilineMode::SingleLine => first_line.open.is_none(),
             MultilineMode::Rule(rule) => rule.may_begin(&shape),
             MultilineMode::Standard(escape) => {
-                return self.read_standard(end, first, escape, record);
+                return self.read_standard(end, first_line, escape, record);
             }
         };
-        let Some(open) = first.open else {
+        let Some(open) = first_line.open else {
             if let MultilineMode::Detect(_) = self.multiline {
                 let (line, line_number) = (self.lines.slice(0, end), self.lines.number());
-                self.quotes.add_line(line, (first, escape), self.delimiter, line_number);
+                self.quotes.add_line(line, (first_line, escape), self.delimiter, line_number);
             }
             self.evidence.add(&[shape], self.lines.number());
             return Ok(match (is_accepted, self.multiline) {
@@ -230,22 +230,22 @@ impl<R: Read> RecordReader<R> {
             MultilineMode::Rule(rule) if rule.backslashes => Escape::Backslash,
             _ => escape,
         };
-        let found = self.read_multiline(end, (open, escape), shape, record)?;
-        if found.is_some()
+        let next_record_start = self.read_multiline(end, (open, escape), shape, record)?;
+        if next_record_start.is_some()
             || escape == Escape::Backslash
             || !matches!(self.multiline, MultilineMode::Detect(_))
         {
-            return Ok(found.ok_or(RecordStatus::Unclosed));
+            return Ok(next_record_start.ok_or(RecordStatus::Unclosed));
         }
         // The first line may not reveal the escape style, so retry with backslashes.
         record.clear();
         let escape = Escape::Backslash;
-        let first =
+        let first_line =
             parse_cells(self.lines.slice(0, Some(end)), self.delimiter, escape, None, record);
-        let Some(open) = first.open else { return Ok(Err(RecordStatus::Unclosed)) };
-        let found = self.read_multiline(end, (open, escape), shape, record)?;
-        self.evidence.backslashes |= found.is_some();
-        Ok(found.ok_or(RecordStatus::Unclosed))
+        let Some(open) = first_line.open else { return Ok(Err(RecordStatus::Unclosed)) };
+        let next_record_start = self.read_multiline(end, (open, escape), shape, record)?;
+        self.evidence.backslashes |= next_record_start.is_some();
+        Ok(next_record_start.ok_or(RecordStatus::Unclosed))
     }
 
     /// Continues a record whose first line ends at `end` inside a quoted cell. Returns the start of the next record, or
@@ -258,19 +258,19 @@ impl<R: Read> RecordReader<R> {
         record: &mut Record,
     ) -> io::Result<Option<usize>> {
         let (delimiter, width, mode) = (self.delimiter, self.width, self.multiline);
-        let (mut last, mut open) = (end, Some(open));
+        let (mut last_line_end, mut open) = (end, Some(open));
         let (mut shapes, mut scratch) = (vec![first], Record::default());
         // `valid_row_lines` counts the continuation lines that are valid rows, for detecting a stray quotation mark.
         // `row_like_lines` is checked against the stored rule's limit.
         let (mut lines, mut valid_row_lines, mut row_like_lines) = (1, 0, 0);
-        let mut is_proper = first.line.is_proper;
-        let quotes_all = self.evidence.quotes_every_row();
+        let mut has_valid_quotes = first.line.is_proper;
+        let every_row_has_quotes = self.evidence.quotes_every_row();
         while open.is_some() {
-            let end = self.lines.find_line_end(last + 1)?;
-            if last > MAX_QUOTED_BYTES || last + 1 >= self.buffered().len() {
+            let end = self.lines.find_line_end(last_line_end + 1)?;
+            if last_line_end > MAX_QUOTED_BYTES || last_line_end + 1 >= self.buffered().len() {
                 return Ok(None);
             }
-            let line = self.lines.slice(last + 1, end);
+            let line = self.lines.slice(last_line_end + 1, end);
             let (isolated_line, _) = parse_first_line(line, delimiter, width, &mut scratch);
             let shape = LineShape::new(isolated_line, &scratch, width);
             lines += 1;
@@ -278,7 +278,7 @@ impl<R: Read> RecordReader<R> {
                 MultilineMode::Rule(rule) => rule.ends_text(&shape, lines),
                 MultilineMode::Detect(max_lines) => {
                     let is_row =
-                        shape.is_proper_row() && (shape.line.has_quoted_cell || !quotes_all);
+                        shape.is_proper_row() && (shape.line.has_quoted_cell || !every_row_has_quotes);
                     valid_row_lines += u64::from(is_row);
                     shapes.push(shape);
                     lines > max_lines
@@ -291,25 +291,25 @@ impl<R: Read> RecordReader<R> {
                 return Ok(None);
             }
             // The original line terminator is part of the cell.
-            let content_end = self.lines.slice(0, Some(last)).len();
-            record.add(self.buffered().get(content_end..=last).unwrap_or_default());
-            let found = parse_cells(line, delimiter, escape, open, record);
-            is_proper &= found.is_proper;
-            row_like_lines += u64::from(found.open.is_some() && shape.is_row);
+            let content_end = self.lines.slice(0, Some(last_line_end)).len();
+            record.add(self.buffered().get(content_end..=last_line_end).unwrap_or_default());
+            let parsed_line = parse_cells(line, delimiter, escape, open, record);
+            has_valid_quotes &= parsed_line.is_proper;
+            row_like_lines += u64::from(parsed_line.open.is_some() && shape.is_row);
             let holds_too_many =
                 matches!(mode, MultilineMode::Rule(rule) if !rule.may_hold(row_like_lines));
-            if found.has_trailing_text || holds_too_many {
+            if parsed_line.has_trailing_text || holds_too_many {
                 return Ok(None);
             }
-            (last, open) = (end.unwrap_or(self.buffered().len()), found.open);
+            (last_line_end, open) = (end.unwrap_or(self.buffered().len()), parsed_line.open);
         }
         self.seen_multiline = true;
         self.evidence.add(&shapes, self.lines.number());
         if let MultilineMode::Detect(_) = mode {
-            let bytes = self.lines.slice(0, Some(last));
-            self.quotes.add_multiline_row(bytes, (is_proper, escape), self.lines.number());
+            let bytes = self.lines.slice(0, Some(last_line_end));
+            self.quotes.add_multiline_row(bytes, (has_valid_quotes, escape), self.lines.number());
         }
-        Ok(Some(last + 1))
+        Ok(Some(last_line_end + 1))
     }
 }
 

@@ -46,7 +46,9 @@ fn heart_ward_filter() -> Filter {
     Filter::In { column: "ward".into(), values: vec!["heart".into(), SQL_INJECTION.into()] }
 }
 
-/// Computes a query's sums in the database, and asserts that they equal the node's.
+/// Computes a query's sums in the database, and asserts that they equal those that the node computes from
+/// `local_snapshot`. The outcome's `received` is the number of groups or rows that the database returned, or `None` if
+/// the table was scanned without pushdown.
 fn checked_sums(records: &Records, local_snapshot: &Records, spec: &QuerySpec) -> QueryOutcome {
     let grid = Grid::finest(10_000);
     let outcome = records.compute_sums_at_source(spec, &[], grid, &mut MidpointRng).unwrap();
@@ -93,6 +95,7 @@ fn indexed_mode_uses_indexes_and_query_strings_never_reach_sql() {
         ("age", Filter::Not(Box::new(compare("age", Comparison::Less, 998.5))), 10),
         ("cost", compare("cost", Comparison::Less, 0.5), 3),
         ("dose", compare("dose", Comparison::Equal, 5.0), 10),
+        // Day 18,263 since 1970 is 2020-01-02.
         ("at", compare("day", Comparison::Equal, 18_263.0), 24),
     ] {
         let mut spec = cost_query(Some(filter));
@@ -174,7 +177,8 @@ fn failed_pushdown_falls_back_to_rows_unless_cancelled() {
     let Some(server) = Server::start() else { return };
     server.sql(None, &STAYS.replace("10000", "12"));
     let local_snapshot = server.records_with(None, QUERY, "", "").snapshot().unwrap();
-    // This SQL function aborts aggregating statements, but not row fetches.
+    // This SQL function aborts aggregating statements, but not row fetches. With `room` it raises `disk_full`, with
+    // `cancel` it cancels the statement, and otherwise it sleeps until the statement times out.
     server.sql(
         None,
         "CREATE FUNCTION ends(how text) RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN \
@@ -203,5 +207,6 @@ fn failed_pushdown_falls_back_to_rows_unless_cancelled() {
         Grid::finest(12),
         &mut MidpointRng,
     );
+    // 57014 is PostgreSQL's error code `query_canceled`.
     assert!(cancelled.unwrap_err().to_string().contains("57014"));
 }

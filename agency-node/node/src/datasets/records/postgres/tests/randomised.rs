@@ -119,6 +119,7 @@ impl CaseGenerator {
             ("d" | "ts" | "tz", 1) => self.one_of(&[INVALID_TIMESTAMPS], '|'),
             ("d" | "ts" | "tz", 2..6) => self.one_of(&[TIMESTAMPS], '|'),
             ("d" | "ts" | "tz", _) => {
+                // An ordinary time lies within about a year of January 2020.
                 Moment::from_seconds(1_580_000_000 + (fraction * 3e7) as i64).to_string()
             }
             _ => self.one_of(&[TEXTS], '|'),
@@ -162,6 +163,7 @@ impl CaseGenerator {
                     (-1e100, 1e100),
                     (0.0, 1e-99),
                 ];
+                // `bounds` is repeated so that the two most extreme ranges are picked less often.
                 let (min, max) = self.pick(
                     &[&bounds[..], &bounds, &bounds, &[(-1e300, 1e300), (0.0, 1e-300)]].concat(),
                 );
@@ -250,6 +252,8 @@ impl CaseGenerator {
             return Tally { bands: Some(self.key(all_columns)), ..tally };
         }
         let chosen = BTreeMap::from([self.pick(all_columns), self.pick(all_columns)]);
+        // Each product lists the powers of the chosen columns: `[2, 0]` is the square of the first, and `[0, 0]` counts
+        // rows.
         let products =
             match (chosen.values().all(|column_spec| column_spec.bounds().is_some()), chosen.len())
             {
