@@ -49,9 +49,8 @@ pub fn parse(arguments: &[OsString]) -> Result<Invocation, Error> {
     }
     // Each program's `run_matches` expects the `ArgMatches` whose subcommand is the command to run.
     let daemon = Program::ALL.into_iter().find(|program| program.operator_group() == Some(name));
-    let member =
-        subcommand_matches.subcommand_name().and_then(|member| routes::owner(Some(name), member));
-    if let Some(program) = daemon.or(member) {
+    let subcommand_owner = subcommand_matches.subcommand_name().and_then(|subcommand| routes::owner(Some(name), subcommand));
+    if let Some(program) = daemon.or(subcommand_owner) {
         return Ok(Invocation::Command(program, subcommand_matches.clone()));
     }
     let program = routes::owner(None, name).ok_or_else(no_command)?;

@@ -99,7 +99,7 @@ fn extend_group(mut group: Command, members: Vec<Command>) -> Command {
     }
 }
 
-/// All commands of a daemon, as a subcommand.
+/// Returns all commands of a daemon as the subcommand for its operators: `tributary node` or `tributary aggregator`.
 fn operator_group(program: Program, daemon: Command) -> Option<Command> {
     let hide_shell_support = |command: Command| {
         let is_hidden = command.is_hide_set() || SHELL_SUPPORT.contains(&command.get_name());

@@ -52,6 +52,7 @@ fn simulated_and_real_forecasts_are_equal() {
     let folder = tempfile::tempdir().unwrap();
     let row = |row: usize| format!("{},{}\n", ["EWR", "JFK"][row % 2], row % 10);
     let table: String = std::iter::once("port,delay\n".into()).chain((0..ROWS).map(row)).collect();
+    // Each iteration adds one agency's folder to those of the earlier iterations.
     for agencies in 1..=12 {
         // Folder names need not be valid agency names.
         let agency_dir = folder.path().join(format!("Agency {agencies}"));

@@ -216,10 +216,12 @@ fn cells_of_an_unexpected_type_are_reported() {
         answer.is_ok_and(|n| n == "n\n2\n") && stderr.contains("1 rows without any value"),
         "{stderr}"
     );
+    // The first file has the cell `="01001"`, a formula that makes Excel keep the leading zero.
     let excel_codes: [File<'_>; 2] =
         [("t.csv", "x,y\n\"=\"\"01001\"\"\",1\n".into()), ("t.csv", "x,y\n01001,2\n".into())];
     let (answer, stderr) = run_query(&excel_codes, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x"]);
     assert_eq!(answer.as_deref(), Ok("x,n\n01001,2\n"), "{stderr}");
+    // `1-` and `2-` are codes here, and must not be read as negative numbers with a trailing sign.
     let trailing_minus_codes: [File<'_>; 1] = [("t.csv", "x\n1-\n2\n2-\n3\n4\n".into())];
     let (answer, stderr) =
         run_query(&trailing_minus_codes, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x ORDER BY x"]);

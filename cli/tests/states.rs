@@ -131,6 +131,7 @@ fn attribution_ranks_biased_states_first_and_repair_closes_the_gap() {
     check_accuracy_does_not_reveal_bias(&accuracy_by_state(&replayed, &tables));
     // The attribution also shows the cause: the two biased states have hardly any women with a high income.
     let agencies = &fairness.attribution.as_ref().unwrap().agencies;
+    // Returns the confidence interval of the share of women with a high income, for the state at this rank.
     let positive_women = |rank: usize| agencies[rank].positives[1].unwrap();
     assert!(
         (2..8)
@@ -170,8 +171,8 @@ fn probability_gap(replayed: &Replay, tables: &Tables) -> f64 {
     men - women
 }
 
-/// Returns the `probability_gap` after retraining without `state`. Training is noiseless and full-batch, because noise
-/// changes the gap as much as removing a state does.
+/// Returns the `probability_gap` after retraining without `state`. With `None`, all states take part. Training is
+/// noiseless and full-batch, because noise changes the gap as much as removing a state does.
 fn gap_without(state: Option<&str>, job: &JobSpec, (data, tables): (&DataDir, &Tables)) -> f64 {
     let mut job = job.clone();
     job.agencies.retain(|agency| Some(agency.as_str()) != state);
@@ -208,7 +209,8 @@ fn write_census_tables(root: &Path, states: &[String]) -> Option<DataDir> {
     Some(data)
 }
 
-/// Converts a table with the columns AGEP, COW, SCHL, MAR, OCCP, POBP, RELP, WKHP, SEX, RAC1P and PINCP.
+/// Converts a table of the American Community Survey to the job's columns. The table's columns are AGEP, COW, SCHL,
+/// MAR, OCCP, POBP, RELP, WKHP, SEX, RAC1P and PINCP.
 fn convert_census_table(raw: &str) -> String {
     let mut out = "age,school,hours,occupation,married,sex,income\n".to_owned();
     for line in raw.lines().skip(1) {
@@ -266,7 +268,7 @@ fn census_attribution_matches_leave_one_out_retraining() {
     let retrained_change: BTreeMap<String, f64> =
         job.agencies.iter().map(retrained_change).collect();
     println!("gap changes from retraining: {retrained_change:.4?}");
-    let (mut covered, mut product, mut square) = (0, 0.0, 0.0);
+    let (mut covered, mut sum_of_products, mut sum_of_squares) = (0, 0.0, 0.0);
     for seed in 0..RETRAINING_RUNS {
         let (_, fairness) = run(&job, inputs, seed);
         for agency_effect in fairness.attribution.unwrap().agencies {
@@ -275,14 +277,14 @@ fn census_attribution_matches_leave_one_out_retraining() {
             covered += usize::from(
                 predicted.low <= retrained_change && retrained_change <= predicted.high,
             );
-            product += predicted.value * retrained_change;
-            square += retrained_change * retrained_change;
+            sum_of_products += predicted.value * retrained_change;
+            sum_of_squares += retrained_change * retrained_change;
         }
     }
     // `ratio` is the least-squares slope, through the origin, of the predicted changes on the retrained changes.
-    let (ratio, all) = (product / square, RETRAINING_RUNS as usize * job.agencies.len());
+    let (ratio, interval_count) = (sum_of_products / sum_of_squares, RETRAINING_RUNS as usize * job.agencies.len());
     println!(
-        "predicted changes are {ratio:.2} times those from retraining, and {covered} of {all} intervals cover them"
+        "predicted changes are {ratio:.2} times those from retraining, and {covered} of {interval_count} intervals cover them"
     );
-    assert!((0.85..1.1).contains(&ratio) && 10 * covered >= 9 * all, "{ratio} {covered}");
+    assert!((0.85..1.1).contains(&ratio) && 10 * covered >= 9 * interval_count, "{ratio} {covered}");
 }

@@ -26,6 +26,8 @@ fn scenario(folder: &Path, vary: &str) -> PathBuf {
     path
 }
 
+/// Runs the sweep with two seeds per setting, and returns the result table if this call wrote it. `task` selects a
+/// share of the cells, as `INDEX/COUNT`.
 fn run(file: &Path, out: &Path, task: Option<&str>) -> Option<String> {
     try_run(file, out, task).unwrap()
 }
@@ -236,6 +238,7 @@ fn a_folder_of_tables_with_decimal_commas_is_copied_once_for_all_cells() {
         let accuracies: Vec<Value> = runs(&out).iter().map(|run| run["accuracy"].clone()).collect();
         (accuracies, copies)
     };
+    // The folder `data` holds the original tables, which have decimal points and need no converted copy.
     let (uncopied, copied) = (sweep_folder("data"), sweep_folder("commas"));
     assert_eq!((uncopied.0, uncopied.1, copied.1), (copied.0, 0, 1));
 }

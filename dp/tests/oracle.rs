@@ -73,8 +73,8 @@ fn curve(mechanism: &str, p: &Value) -> Option<RdpCurve> {
         }
         "distributed_discrete_gaussian" => {
             let (sigma, nodes) = (number(p, "sigma_local_int"), number(p, "nodes"));
-            let d = sensitivity(number(p, "clip_scaled"), number(p, "dim"), number(p, "beta"));
-            let gaussian = subsampled_gaussian(number(p, "q"), sigma * nodes.sqrt() / d).unwrap();
+            let l2_sensitivity = sensitivity(number(p, "clip_scaled"), number(p, "dim"), number(p, "beta"));
+            let gaussian = subsampled_gaussian(number(p, "q"), sigma * nodes.sqrt() / l2_sensitivity).unwrap();
             let tau = discrete_sum_tau(sigma, nodes as u16);
             &gaussian + &discrete_correction(tau, number(p, "dim") as usize)
         }
@@ -129,6 +129,7 @@ const DISTRIBUTED: [(&str, &str, f64, f64); 6] = [
     ("discrete_gaussian_scalar", r#"{"sigma":20.0,"sensitivity":10,"steps":10}"#, 1e-5, 8.0878616),
 ];
 
+/// The Renyi bound matches the embedded reference values for discrete Gaussian noise.
 #[test]
 fn distributed_rows() {
     for (mechanism, params, delta, expected) in DISTRIBUTED {

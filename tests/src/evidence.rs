@@ -112,9 +112,9 @@ fn replay_rounds(
             operation.unpack(&sum(folder, entry.round)).expect("a sum of the plan's shape");
         let root = vector_root(VectorKind::Sum, &qc.context, operation.lanes(), &modular_sum);
         assert_eq!(root, qc.sum_root, "round {number}: the sum is not the certified one");
-        let signed_sum = operation.from_lanes(&modular_sum);
+        let integer_sum = operation.from_lanes(&modular_sum);
         let summands = Summands { kind: entry.attempt_kind, survivors: qc.survivors.len() };
-        let next = job.apply(&state, &signed_sum, summands);
+        let next = job.apply(&state, &integer_sum, summands);
         state = next.expect("a sum of the planned length");
         assert_eq!(
             state.hash(&job.hash()),

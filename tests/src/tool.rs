@@ -13,9 +13,9 @@ pub fn find_installed(name: &str) -> Option<PathBuf> {
     search(name, true)
 }
 
-fn search(name: &str, with_installed: bool) -> Option<PathBuf> {
+fn search(name: &str, includes_xtask_tools: bool) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
-    let installed_tools = with_installed.then(|| crate::root().join("target/tools/bin"));
+    let installed_tools = includes_xtask_tools.then(|| crate::root().join("target/tools/bin"));
     let mut places = env::split_paths(&path).chain(installed_tools).map(|folder| folder.join(name));
     let found = places.find(|program| program.is_file());
     if found.is_none() {

@@ -182,11 +182,12 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
     }
     let job = federation.aggregator.submit(&federation.job(3));
     federation.aggregator.wait_until_done(&job);
-    let mut odd = federation.job(2);
-    odd.name = "odd".into();
-    odd.dataset = "odd".into();
-    odd.agencies = vec!["north".into(), "east".into(), "south".into()];
-    let waiting = federation.aggregator.submit(&odd);
+    let mut job_on_planted_data = federation.job(2);
+    job_on_planted_data.name = "odd".into();
+    job_on_planted_data.dataset = "odd".into();
+    job_on_planted_data.agencies = vec!["north".into(), "east".into(), "south".into()];
+    let waiting = federation.aggregator.submit(&job_on_planted_data);
+    // Only north has the dataset `odd`, so the job waits for the other two agencies.
     let names_missing_agencies =
         |s: &Value| s["reason"].as_str().is_some_and(|r| r.contains("east, south"));
     federation.aggregator.wait_until(&waiting, "waiting", SHORT_TIMEOUT, names_missing_agencies);
@@ -210,6 +211,7 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
     let rows: Vec<String> = read("toy.csv").lines().skip(1).map(str::to_owned).collect();
     for text in &outputs {
         assert!(text.len() > 100, "the output is too short to check: {text}");
+        // `token[5..]` is the token without its fixed prefix `trb1_`.
         for secret in ["zebra-7731", "1.23456789", &key, &pem, &token[5..]] {
             assert!(!text.contains(secret), "the output leaks {secret}: {text}");
         }
@@ -266,13 +268,13 @@ fn pending_approval_is_counted_and_runs_the_on_request_hook_once() {
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(2));
     let hash = federation.nodes[0].wait_for_request();
-    let waiting = |n: u32| {
+    let wait_for_pending_count = |n: u32| {
         let line = format!("tributary_node_requests_waiting {n}\n");
         poll_until(node_metrics, "/metrics", "the number of pending requests", |(_, text)| {
             text.contains(&line)
         });
     };
-    waiting(1);
+    wait_for_pending_count(1);
     let status = federation.nodes[0].call(&["status"]).ok();
     let job_label = format!("toy ({})", &hash[..12]);
     assert!(status.contains(&job_label), "{status}");
@@ -291,7 +293,7 @@ fn pending_approval_is_counted_and_runs_the_on_request_hook_once() {
     let key = key.to_str().unwrap();
     let approve = ["requests", "approve", hash.as_str(), "--key", key, "--expires", "1d"];
     federation.nodes[0].call(&approve).ok();
-    waiting(0);
+    wait_for_pending_count(0);
     federation.aggregator.wait_until_done(&job);
     assert_eq!(std::fs::read_to_string(&hook_output).unwrap(), format!("{hash} toy\n"));
 }

@@ -11,7 +11,7 @@ pub(crate) enum Type {
     Timestamp,
 }
 
-/// The converted cells of a chunk. `None` is missing.
+/// The converted cells of one column in a chunk of rows. `None` is a missing value.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Cells {
     Integers(Vec<Option<i64>>),

@@ -119,7 +119,7 @@ impl Column {
         }
     }
 
-    /// Returns the warnings to show after the last chunk.
+    /// Returns the warnings to show after the last chunk of rows has been converted.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let Self { name, labelled, unlabelled, invalid_dates, .. } = self;
         let partly_labelled = (*unlabelled > 0).then(|| {

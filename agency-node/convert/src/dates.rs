@@ -69,6 +69,7 @@ impl Temporal {
                     is_in(SAS_TIMES, &name).then_some(Self::Time)
                 }
             }
+            // The remaining arms handle SPSS, which counts both dates and times in seconds.
             _ if is_in("DATE ADATE EDATE JDATE SDATE QYR MOYR WKYR", &name) => {
                 Some(Self::Date { origin: ORIGIN_SPSS, per_day: SECONDS_PER_DAY })
             }

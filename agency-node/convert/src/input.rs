@@ -16,7 +16,7 @@ pub(crate) struct Input {
     pub(crate) format: StatisticalFormat,
     pub(crate) catalog: Option<PathBuf>,
     original: PathBuf,
-    /// pyreadstat seeks in the file, so a compressed one is unpacked first. The copy is removed when this is dropped.
+    /// pyreadstat seeks in the file, so a compressed file is unpacked first. The copy is removed when this is dropped.
     unpacked_copy: Option<NamedTempFile>,
 }
 

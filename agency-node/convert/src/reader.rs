@@ -66,7 +66,7 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Starts the script with the first of `interpreters` that has pyreadstat, and reads the metadata.
+    /// Starts the script with the first interpreter from `interpreters()` that has pyreadstat, and reads the metadata.
     pub(crate) fn start(
         input: &Input,
         options: &Options,
@@ -86,7 +86,7 @@ impl Reader {
         let catalog = input.catalog.as_deref().map(Path::to_string_lossy);
         let path = input.path().to_string_lossy();
         let request = json!({ "function": function, "path": path, "catalog": catalog, "encoding": options.encoding });
-        let mut without_library = None;
+        let mut python_without_pyreadstat = None;
         for python in interpreters(options) {
             let mut reader = match Self::spawn(&python, &request, input, options) {
                 Err(error)
@@ -102,9 +102,9 @@ impl Reader {
             if reader.exit_code() != Some(NO_LIBRARY) {
                 return Err(reader.failure());
             }
-            without_library.get_or_insert(python);
+            python_without_pyreadstat.get_or_insert(python);
         }
-        let install = match without_library {
+        let install = match python_without_pyreadstat {
             Some(python) => {
                 format!("install it with `{} -m pip install pyreadstat`", python.display())
             }
@@ -130,7 +130,7 @@ impl Reader {
         Ok(Self { child, output, errors, line: String::new(), path_and_format, has_catalog })
     }
 
-    /// The raw values of the next rows, column by column; `None` after the last.
+    /// The raw values of the next rows, column by column; `None` after the last row.
     pub(crate) fn next_chunk(
         &mut self,
         column_count: usize,

@@ -64,11 +64,11 @@ pub(crate) struct SplitKeyGenerator {
 impl SplitKeyGenerator {
     /// Returns the split key of the next record with this content. A key `k` represents the fraction `k / 2^32`.
     pub(crate) fn next_key(&mut self, content: &[u8]) -> u32 {
-        let mut key = [0; 16];
-        key.copy_from_slice(&digest(&SHA256, content).as_ref()[..16]);
-        let duplicate_index = self.seen.entry(key).or_default();
+        let mut content_digest = [0; 16];
+        content_digest.copy_from_slice(&digest(&SHA256, content).as_ref()[..16]);
+        let duplicate_index = self.seen.entry(content_digest).or_default();
         let mut split_key = ContentHash::new();
-        split_key.add(&key);
+        split_key.add(&content_digest);
         split_key.add(&duplicate_index.to_le_bytes());
         *duplicate_index += 1;
         split_key.finish()

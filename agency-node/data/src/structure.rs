@@ -21,8 +21,8 @@ pub fn check_structure(path: &Path) -> Result<u64, DataError> {
 }
 
 /// Like [`check_structure`], for any table. Rows that a mapping filters out are not counted. The row limit is lifted if
-/// `declared`, the dataset's declared record count, exceeds it: such a dataset cannot be trained on, and queries read
-/// all its rows.
+/// `declared`, the dataset's declared record count, exceeds that limit: such a dataset cannot be trained on, and
+/// queries read all its rows.
 ///
 /// # Errors
 /// [`DataError`], which must not leave the agency.
@@ -103,8 +103,8 @@ mod tests {
         assert!(matches!(counted(b"a,\xff\n1,2\n", 1), Err(DataError::Malformed(_))));
         let over_limit = MAX_RECORDS_PER_NODE + 1;
         assert!(matches!(counted(b"a\n", over_limit), Err(DataError::TooManyRows { .. })));
-        let declared = |rows| check_counted(&CsvTable::new(&b"a\n"[..], b',')?, over_limit, rows);
-        assert!(declared(over_limit).is_ok() && declared(over_limit - 1).is_err());
+        let check_with_declared_count = |rows| check_counted(&CsvTable::new(&b"a\n"[..], b',')?, over_limit, rows);
+        assert!(check_with_declared_count(over_limit).is_ok() && check_with_declared_count(over_limit - 1).is_err());
     }
 
     #[test]

@@ -153,10 +153,11 @@ async fn renew_if_due(
         tracing::info!("the data directory has a new certificate");
         return Ok(NextAction::Reconnect);
     }
-    let refreshed = fetch_credential_status(channel.clone(), &credentials).await?;
+    let credential_status = fetch_credential_status(channel.clone(), &credentials).await?;
+    // `own_tls` means that the node's certificate comes from the agency's own certificate authority.
     let own_tls = config.tls.is_some();
     let due = credentials.renewal_due()?;
-    if !own_tls && (refreshed.renew_now || SystemTime::now() >= due) {
+    if !own_tls && (credential_status.renew_now || SystemTime::now() >= due) {
         let renewed = renew(channel.clone(), &credentials, &ClientOptions::default()).await?;
         renewed.save(dir.path()).context("storing the renewed certificate")?;
         let (serial, until) =
@@ -164,7 +165,7 @@ async fn renew_if_due(
         tracing::info!(%serial, %until, "certificate renewed");
         return Ok(NextAction::Reconnect);
     }
-    if let Some(ca_pem) = refreshed.ca_pem {
+    if let Some(ca_pem) = credential_status.ca_pem {
         credentials.ca_pem = ca_pem;
         dir.save_credentials(config, &credentials)?;
         tracing::info!("the federation's certificate authorities have changed and were updated");

@@ -59,6 +59,7 @@ fn measure_all() -> Result<(), Failure> {
     }
     if is_selected("embedding") {
         let mut parameters = Parameters::new(Kind::Float, 1);
+        // The vocabulary has 10,000 tokens, and there are 10 classes. Each row is a text of 32 tokens.
         let network = models::embedding_classifier(&mut parameters, 10_000, 128, 512, 10)?;
         let inputs = valid_rows()
             .with_integers(random_integers(10_000, BATCH * 32)?, 32, 0)

@@ -230,6 +230,7 @@ fn both_trainers_compute_the_same_sums_losses_and_logits() {
         let assets = Assets::new(fixture.folder.join(name));
         let mut libtorch_trainer =
             tributary_torch::trainer(&job.0, CONTEXT + 1, TOKENS, &assets).unwrap();
+        // The first clip norm is small enough to clip gradients, and the second leaves them unchanged.
         for clip_norm in [0.01, 1e6] {
             let error = relative_error(
                 &clipped_sum(&mut transformers_trainer, &job, clip_norm),
@@ -386,6 +387,8 @@ fn invalid_text_does_not_affect_other_records() {
         let batch = Batch::new(Rows::new(&values, CONTEXT + 1).unwrap(), &labels).unwrap();
         trainer.clipped_gradient_sum(&parameters(&job), &batch, 0.01).unwrap()
     };
+    // Each value below makes a text invalid, including `PADDING` in the middle of a text. A row of only padding
+    // contributes nothing and does not count as invalid.
     let good = records(&job.1).0;
     let expected = sum(&[&good[0], &good[4]]).sum;
     for value in [TOKENS as f32, 0.5, f32::NAN, f32::INFINITY, -1e9, PADDING] {

@@ -232,6 +232,7 @@ mod tests {
                 .contains("has no tensor a; the file contains no tensors")
         );
         let view = TensorView::new(Dtype::F32, vec![1], &[0; 4]).unwrap();
+        // The tensor's name starts with the terminal escape sequence that clears the screen.
         let named = safetensors::serialize([("\u{1b}[2Jb", view)], None).unwrap();
         let error = error_message(&named);
         assert!(

@@ -75,7 +75,7 @@ impl Default for Compute {
 }
 
 impl Compute {
-    /// Returns the number of threads that fit the memory limit if each needs `bytes`.
+    /// Returns the number of threads that fit the memory limit `sums` if each thread's gradient sum needs `bytes`.
     pub fn threads_within_memory(&self, bytes: u64) -> NonZeroUsize {
         let extra_threads = usize::try_from(self.sums / bytes.max(1)).unwrap_or(usize::MAX);
         self.threads.min(NonZeroUsize::MIN.saturating_add(extra_threads))

@@ -99,8 +99,8 @@ async fn end_lost_credentials(
     for account in store.accounts().await? {
         if let Some(settings) = settings.filter(|_| account.group_roles.is_empty()) {
             // An account that last signed in before an upgrade has no record of the roles that its groups granted.
-            // Store them now; otherwise renaming a group would later look like a lost role and end that person's jobs
-            // and studies.
+            // Store those roles now; otherwise renaming a group would later look like a lost role and end that person's
+            // jobs and studies.
             let roles = settings.roles_of_groups(&groups_of(store, &account).await?);
             let roles: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
             store.fill_group_roles(&account.name, &roles).await?;

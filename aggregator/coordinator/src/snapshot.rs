@@ -24,8 +24,8 @@ pub struct Snapshot {
     /// Next unused attempt number of the running round.
     pub next_attempt: u16,
     /// The number of attempts, over all rounds, that count towards the plan's limit on attempts (rounds plus spare
-    /// attempts). Attempts of empty rounds (in which nodes send only zeros), and attempts that failed before the upload
-    /// grant, do not count.
+    /// attempts). Attempts of empty rounds (in which nodes send only zeros), and attempts that failed before the
+    /// aggregator allowed any node to upload its vector, do not count.
     pub spent: u32,
     /// The head of the job log.
     pub head: Head,

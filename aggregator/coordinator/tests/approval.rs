@@ -15,7 +15,7 @@ fn deferral(i: u16, why: &str) -> Event {
     Event::Refused(NodeIndex(i), Refusal::NotYet, parse_refusal(why))
 }
 
-/// Connects all agencies. The last one, `e`, defers with this reason, and the others accept.
+/// Connects all agencies. The last one, `e`, defers with the reason `why`, and the others accept.
 fn with_one_deferring(why: &str) -> Federation {
     let mut f = Federation::new();
     for i in [0, 1, 2, 3] {
@@ -65,6 +65,7 @@ fn agency_that_has_not_replied_is_not_reported_as_missing() {
     assert_eq!(f.run(1), 1);
     f.discard_queued_events();
     let progress = f.coordinator.progress();
+    // Agency `d` has received the offer, but its reply was discarded. Agency `e` has never connected.
     assert_eq!(
         (&progress.asked[..], &progress.missing[..]),
         (&["d".into()][..], &["e".into()][..])

@@ -78,6 +78,7 @@ fn dropout_before_uploads_costs_no_budget_and_makes_the_next_rounds_dropout_tole
     let mut f = connected_federation(8, "");
     restart_node_before(&mut f, 2, is_ready);
     assert_eq!(attempt_kinds(&mut f), "WWTTTTWWW");
+    // `unpaid` marks the aborted attempt as not charged, so there is one charge for each of the nine rounds.
     assert_eq!(
         (f.entries(KIND_ABORT)[0]["unpaid"].as_bool(), charged_attempts(&f)),
         (Some(true), 9)
@@ -123,7 +124,7 @@ fn each_restart_leaves_a_round_empty_until_the_spare_attempts_are_spent() {
 }
 
 #[test]
-fn a_failure_that_repeats_itself_ends_the_job_after_max_attempts() {
+fn consecutive_failures_end_the_job_after_max_attempts() {
     let mut f = connected_federation(8, "");
     for round in 1..=3 {
         stall(&mut f, round, is_upload);

@@ -46,6 +46,7 @@ fn hold_released_within_an_attempt_has_no_effect() {
     f.connect_all();
     f.run_to_round(1);
     f.coordinator.hold();
+    // Handle only three events, so that the attempt is still in progress.
     f.run(3);
     let update_count = f.durable_updates.len();
     f.release_hold();
@@ -60,6 +61,7 @@ fn hold_postpones_the_key_agreement() {
     f.coordinator.hold();
     assert_eq!(f.coordinator.readiness(), TurnReadiness::Blocked);
     f.connect_all();
+    // Handle the five agencies' connection events, but not yet their replies to the offer.
     f.run(5);
     assert_eq!(f.coordinator.readiness(), TurnReadiness::AwaitingReplies);
     f.run(ALL_EVENTS);
@@ -73,7 +75,7 @@ fn hold_postpones_the_key_agreement() {
 }
 
 /// Returns a federation in which two agencies left after the first round and reconnected while the job was held.
-fn held_while_two_are_away() -> Federation {
+fn held_after_two_reconnected() -> Federation {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
@@ -94,8 +96,7 @@ fn held_while_two_are_away() -> Federation {
 
 #[test]
 fn agencies_that_reconnect_during_a_hold_join_the_next_attempt() {
-    let mut f = held_while_two_are_away();
-    f.release_hold();
+    let mut f = held_after_two_reconnected(); f.release_hold();
     f.run(ALL_EVENTS);
     for _ in 0..5 {
         f.advance_clock(TIMEOUTS.step);
@@ -105,7 +106,7 @@ fn agencies_that_reconnect_during_a_hold_join_the_next_attempt() {
 
 #[test]
 fn rejoin_timeout_starts_when_the_hold_is_released() {
-    let mut f = held_while_two_are_away();
+    let mut f = held_after_two_reconnected();
     f.disconnect(0);
     f.disconnect(1);
     f.run(ALL_EVENTS);

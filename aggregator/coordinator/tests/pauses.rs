@@ -22,7 +22,8 @@ fn names(value: &serde_json::Value) -> Vec<&str> {
     value.as_array().unwrap().iter().map(|v| v.as_str().unwrap()).collect()
 }
 
-/// Runs until two chunks of agency `a`'s vector, and all other vectors, have arrived.
+/// Runs until two chunks of agency `a`'s vector, and all other vectors, have arrived. Agency `a` is node 0. A node that
+/// disconnects during its upload must reconnect within `TIMEOUTS.step / 3`.
 fn in_the_middle_of_an_upload() -> Federation {
     let mut f = Federation::with_hidden(WIDE);
     f.connect_all();
@@ -91,8 +92,10 @@ fn disconnect_outside_the_upload_drops_the_node_immediately() {
 }
 
 #[test]
-fn up_to_c_agencies_ahead_sit_out_and_more_halt_the_job() {
-    // The collusion bound C is 1, so one of the five agencies may lie about being ahead.
+fn up_to_c_agencies_ahead_are_excluded_and_more_halt_the_job() {
+    // The collusion bound C is 1, so one of the five agencies may falsely claim to have more certified rounds than the
+    // aggregator. The job continues without that agency. `connect_ahead` takes the node's index and its number of extra
+    // rounds.
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
@@ -125,7 +128,8 @@ fn up_to_c_agencies_ahead_sit_out_and_more_halt_the_job() {
     ] {
         assert!(reason.contains(expected), "{reason}");
     }
-    // The job can resume once the aggregator's latest state is restored, so no agency is notified of an end.
+    // The job can resume once the aggregator's latest state is restored, so no agency is notified that the job has
+    // ended.
     assert_eq!((f.finished.clone(), f.entries(KIND_END).len()), (None, 0));
     assert!(!f.coordinator.in_attempt());
 
@@ -173,6 +177,7 @@ fn rejoin_wait_is_shortened_once_enough_agencies_are_back() {
     f.restart();
     (1..5).for_each(|i| f.connect(i));
     f.run(ALL_EVENTS);
+    // Four agencies suffice for a round, so the wait for the fifth is shortened to a tenth of the step timeout.
     f.advance_clock(TIMEOUTS.step / 10);
     assert!(f.coordinator.state().completed > 1, "{:?}", f.coordinator.progress());
 }

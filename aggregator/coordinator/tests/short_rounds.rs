@@ -38,5 +38,6 @@ fn restart_after_a_certificate_skips_the_next_rounds_already_begun_attempt() {
     federation.run(100_000);
     federation.advance_clock(1000);
     let rounds = federation.entries(tributary_coordinator::record::KIND_ROUND);
+    // Attempt 0 of the second round had begun before the restart, so that round is certified in attempt 1.
     assert_eq!((&rounds[0]["attempt"], &rounds[1]["attempt"]), (&0.into(), &1.into()));
 }

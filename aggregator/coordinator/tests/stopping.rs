@@ -1,4 +1,5 @@
-//! Tests of early stopping: the job ends for all parties, and no crash changes or loses the decision.
+//! Tests of early stopping: the job ends for all parties, and no aggregator crash changes or loses the decision to
+//! stop.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -45,6 +46,7 @@ fn stagnant_metric_stops_the_job_early_at_all_parties() {
 /// A certified round is neither lost nor counted twice, whenever the aggregator crashes.
 #[test]
 fn a_crash_at_any_moment_leaves_the_same_history() {
+    // Count the events of an uninterrupted run. The loop below crashes the aggregator after every eleventh event.
     let events = {
         let mut f = Federation::with_lines(EARLY_STOPPING);
         f.connect_all();
@@ -102,6 +104,7 @@ fn a_node_that_missed_evaluations_gets_them_with_the_state() {
         }
     }
     assert!(f.finished.as_ref().unwrap().0, "{:?}", f.finished);
+    // `states` holds the certified states that were sent to nodes that missed rounds.
     assert!(!f.states.is_empty());
     let certified_state = &f.coordinator.state().load().unwrap();
     assert!(f.nodes[4].state().evaluations.is_some());

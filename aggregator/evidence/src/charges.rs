@@ -22,6 +22,8 @@ impl Charges {
         for (round, attempts) in (0..).zip(charged_attempts(log, plan)) {
             charges.add(round, attempts, plan);
         }
+        // If the log's end entry states more attempts than were counted above, the remainder is charged to the job's
+        // main operation.
         let total_attempts = log.end.as_ref().map_or(0, |end| end.attempts);
         charges.add_for_kind(plan.main().operation, total_attempts.saturating_sub(charges.total()));
         charges
@@ -107,8 +109,8 @@ fn cumulative_epsilons(
 }
 
 /// Counts the possibly charged attempts of each certified round and of the round after the last certified one: the
-/// highest logged attempt number plus one, minus those logged as uncharged (`unpaid`). The count is at most one where
-/// [`Plan::pays_once`] holds.
+/// highest logged attempt number plus one, minus those logged as uncharged (`unpaid`). The count is at most one for a
+/// round in which only one attempt can be charged ([`Plan::pays_once`]).
 fn charged_attempts(log: &JobLog, plan: &Plan) -> Vec<u32> {
     let rounds = log.rounds.iter().map(|r| (r.entry.round, r.entry.attempt));
     let aborts = log.aborts.iter().map(|a| (a.round, a.attempt));
@@ -199,6 +201,7 @@ mod tests {
     fn every_attempt_is_accounted_for() {
         let plan = plan();
         let charges_of = |log: &JobLog| Charges::from_log(log, &plan);
+        // Round 0 is the statistics round, and the others are training rounds. Attempts are numbered from 0.
         assert_eq!(charges_of(&job_log(&[0, 0, 0], None)), charges(1, 2));
         assert_eq!(charges_of(&job_log(&[1, 0, 2], None)), charges(2, 4));
         assert_eq!(charges_of(&job_log(&[0, 0], Some(5))), charges(1, 4));

@@ -17,7 +17,7 @@ pub const JOB_LOG_FILE: &str = "rounds.jsonl";
 /// Name of the folder of sums.
 pub const SUMS: &str = "sums";
 
-/// Name of the folder with the predecessor's files, if the job continues another.
+/// Name of the folder with the files of the predecessor, the job whose model this job continues training.
 pub const START: &str = "start";
 
 /// Name of the folder with each agency's model, including its personalised tensors. Only simulations write this folder.

@@ -26,12 +26,12 @@ const SITE: &str = "Tributary";
 
 /// Passes an authorised request to its handler, or responds with an error page.
 pub async fn gate(State(portal): State<Arc<Portal>>, request: Request, next: Next) -> Response {
-    let (address, headers) = (request.uri().path().to_owned(), request.headers().clone());
+    let (path, headers) = (request.uri().path().to_owned(), request.headers().clone());
     let visitor = match portal.session(&headers).await {
         Ok(session) => Visitor { portal, session },
         Err(error) => {
             let anonymous = Visitor { portal, session: None };
-            return apply_layout(&anonymous, &address, ErrorPage::from(error).into_response());
+            return apply_layout(&anonymous, &path, ErrorPage::from(error).into_response());
         }
     };
     let response = match admit(&visitor, request).await {
@@ -41,7 +41,7 @@ pub async fn gate(State(portal): State<Arc<Portal>>, request: Request, next: Nex
         }
         Err(problem) => problem.into_response(),
     };
-    apply_layout(&visitor, &address, response)
+    apply_layout(&visitor, &path, response)
 }
 
 /// Checks the access rule of the request's route and, for a posted form, the CSRF token.

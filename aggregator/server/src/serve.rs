@@ -89,6 +89,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
             tracing::info!(%error, "cannot bind the control socket; local commands will open the database themselves")
         }
     }
+    // With a shared (PostgreSQL) store, this process joins the cluster of aggregator processes as `member`.
     let mut member = if store.is_shared() {
         Some(Member::join(&dir, &config, &identity, trust.clone()).await?)
     } else {
@@ -159,7 +160,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let routes = with_control(routes(membership.clone(), federation.clone()), membership, control);
     let listen = async |listener| {
         // Stop listening when the cluster lease is lost. Unless that happens, sessions last as long as the hub, which
-        // exits after draining.
+        // exits at the end of its graceful shutdown (draining).
         let lease_lost = async {
             match &cluster {
                 Some(cluster) => cluster.wait_for_lease_loss().await,

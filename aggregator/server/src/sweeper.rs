@@ -67,7 +67,7 @@ pub async fn start(store: Store, object_store_responded: bool, metrics: Arc<Metr
             }
             let next_sweep = Instant::now() + SWEEP_INTERVAL;
             while Instant::now() < next_sweep {
-                // Commands and other processes record losses too, so the count comes from the database.
+                // Commands and other processes record lost objects too, so the count comes from the database.
                 if let Ok(lost) = store.lost_objects().await {
                     metrics.lost_objects(lost.len());
                 }

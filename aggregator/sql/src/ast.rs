@@ -119,7 +119,8 @@ impl ParsedQuery {
     /// Parses the condition of a `--where` option, as a query that counts the matching rows.
     ///
     /// # Errors
-    /// Fails unless the text is exactly one condition. Error locations count the condition's first line as line 2.
+    /// Fails unless the text is exactly one condition. Error locations count the condition's first line as line 2,
+    /// because line 1 holds the generated `SELECT`.
     pub fn from_condition(condition: &str) -> Result<Self, Refusal> {
         let query = Self::parse(&format!("SELECT COUNT(*) FROM t WHERE\n{condition}"))?;
         let Self { groups, having, order, limit, offset, .. } = &query;
@@ -172,7 +173,7 @@ pub(crate) fn same_name(a: &str, b: &str) -> bool {
 }
 
 impl ColumnRef {
-    /// Returns whether both refer to the same column and date part.
+    /// Returns whether `self` and `other` refer to the same column and date part.
     pub(crate) fn matches(&self, other: &Self) -> bool {
         same_name(&self.text, &other.text) && self.part == other.part
     }

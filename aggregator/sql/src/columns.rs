@@ -35,25 +35,25 @@ impl<'a> Columns<'a> {
     /// Resolves a column or its date part, and adds it to the columns read.
     pub(crate) fn resolve(&mut self, name: &ColumnRef) -> Result<ResolvedColumn<'a>, Refusal> {
         let (column_name, kind) = self.schema.find(name)?;
-        let is_date_only = |days: &TimeDomain| TimePart::Unit(days.unit).is_date_part();
-        let days = match kind {
-            Kind::Time(days) | Kind::Text { days: Some(days), .. } => Some(days),
+        let is_date_only = |domain: &TimeDomain| TimePart::Unit(domain.unit).is_date_part();
+        let domain = match kind {
+            Kind::Time(domain) | Kind::Text { days: Some(domain), .. } => Some(domain),
             _ => None,
         };
-        if name.part.is_some_and(|part| !part.is_date_part()) && days.is_some_and(is_date_only) {
+        if name.part.is_some_and(|part| !part.is_date_part()) && domain.is_some_and(is_date_only) {
             return refuse(
                 name.location,
                 format!("{column_name} has dates only, without a time of day"),
             );
         }
         match (kind, name.part) {
-            (Kind::Time(days), part) => Ok(self.resolve_time_part(
+            (Kind::Time(domain), part) => Ok(self.resolve_time_part(
                 column_name,
-                days,
-                part.unwrap_or(TimePart::Unit(days.unit)),
+                domain,
+                part.unwrap_or(TimePart::Unit(domain.unit)),
             )),
-            (Kind::Text { days: Some(days), .. }, Some(part)) => {
-                Ok(self.resolve_time_part(column_name, days, part))
+            (Kind::Text { days: Some(domain), .. }, Some(part)) => {
+                Ok(self.resolve_time_part(column_name, domain, part))
             }
             // Fields such as the hour can also be extracted from times of day.
             (Kind::Text { values: Some(values), .. }, Some(part))
@@ -63,8 +63,8 @@ impl<'a> Columns<'a> {
             {
                 let time_of_day = |seconds| Moment { days: 0, seconds: Some(seconds) };
                 let (first, last) = (time_of_day(0), time_of_day(86_399));
-                let days = TimeDomain { first, last, unit: TimeUnit::Second, values: None };
-                Ok(self.resolve_time_part(column_name, &days, part))
+                let domain = TimeDomain { first, last, unit: TimeUnit::Second, values: None };
+                Ok(self.resolve_time_part(column_name, &domain, part))
             }
             (_, Some(_)) => refuse(
                 name.location,
@@ -97,7 +97,7 @@ impl<'a> Columns<'a> {
         self.check_single_use(name, column_name)
     }
 
-    /// Marks a text column as numeric. Non-numeric cells count as missing.
+    /// Records that the query uses a text column as numbers. Non-numeric cells count as missing.
     pub(crate) fn use_as_numbers(
         &mut self,
         name: &ColumnRef,

@@ -70,7 +70,7 @@ mod tests {
 
     use super::*;
 
-    /// Checks the guide's figures for how many queries fit in a budget.
+    /// Checks the costs that `docs/researchers/questions.md` states. The default noise multiplier is 20.
     #[test]
     fn twice_the_noise_is_a_quarter_of_the_cost() {
         let cost = |noise_multiplier| {

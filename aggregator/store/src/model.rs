@@ -115,7 +115,7 @@ pub enum JobState {
 /// A stored job.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Job {
-    /// Identifier given at submission.
+    /// The identifier that was assigned at submission.
     pub id: String,
     /// The specification's name.
     pub name: String,
@@ -340,7 +340,7 @@ pub enum StoreError {
     /// A stored value is not what this software writes.
     #[error("state database: corrupt value in {0}")]
     Corrupt(&'static str),
-    /// Another connection prevented the checkpoint that makes a copied SQLite file self-contained.
+    /// Another connection prevented the write-ahead log checkpoint that makes a copied SQLite file self-contained.
     #[error(
         "another process is using the copy of the state database: stop that process and try again"
     )]

@@ -45,7 +45,8 @@ impl Store {
         tx.commit().await
     }
 
-    /// Returns the connected agencies, ordered by name. With PostgreSQL, only processes with a valid lease count.
+    /// Returns the connected agencies, ordered by name. With PostgreSQL, only the sessions of processes with a valid
+    /// lease are included.
     pub async fn connected(&self) -> Result<Vec<ConnectedAgency>, StoreError> {
         Ok(self
             .connected_with_process()

@@ -1,6 +1,6 @@
 //! Projects, their members and their jobs.
 //!
-//! This module neither parses projects nor enforces project isolation.
+//! This module neither parses project definitions nor enforces project isolation.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -47,6 +47,7 @@ fn tributary_hands_the_same_arguments_to_the_same_program() {
         if ["completions", "man", "trainer"].contains(&command) {
             continue;
         }
+        // `tributary query` needs an option that selects an aggregator rather than local files. The value is arbitrary.
         if line.starts_with("aggregator query") && !line.contains("--identity") {
             line += " --identity=1";
         }

@@ -31,7 +31,7 @@ fn american_and_former_spellings_mean_the_same() {
 }
 
 #[test]
-fn the_separate_programs_accept_the_new_spellings() {
+fn aggregator_agency_node_and_simulate_programs_accept_alternative_spellings() {
     for line in [
         "aggregator enroll token --agency a",
         "aggregator catalog search",

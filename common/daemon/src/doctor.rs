@@ -98,8 +98,8 @@ impl Report {
         push(&mut self.notes, check, &message)
     }
 
-    /// Adds a problem that involves a private key. If other users can read its file, the suggested fix is `chmod 600`.
-    /// `fallback_fix` is the fix for any other cause.
+    /// Adds a problem that involves a private key. If other users can read the key file, the suggested fix is
+    /// `chmod 600`. `fallback_fix` is the fix for any other cause.
     pub fn key_problem(
         &mut self,
         check: &'static str,
@@ -115,7 +115,7 @@ impl Report {
     }
 
     /// Returns false and adds a problem if this user may not read the data directory, which would otherwise look empty.
-    /// The suggested fix is to run the command line in `doctor` as the directory's owner.
+    /// The suggested fix is to run the command line given as the argument `doctor` as the directory's owner.
     pub fn check_access(&mut self, data_dir: &Path, doctor: &str) -> bool {
         let is_denied = std::fs::read_dir(data_dir)
             .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
@@ -206,6 +206,7 @@ mod tests {
             let options = DoctorOptions { ignore, ..DoctorOptions::default() };
             report().print(&options).map_err(|error| error.to_string())
         };
+        // No problem is ignored: `mode` names a note, and `car` is only a prefix of `card`.
         assert_eq!(outcome(&["mode", "car"]).unwrap_err(), "2 blocking problems found");
         assert_eq!(outcome(&["card:a"]).unwrap_err(), "1 blocking problem found");
         assert_eq!(outcome(&["card"]), Ok(()));

@@ -118,6 +118,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpStream;
 
+    /// A daemon that is ready if its flag is set.
     struct FakeDaemon(AtomicBool);
 
     impl MonitoringSource for FakeDaemon {

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustls::{AlertDescription, CertificateError, RootCertStore};
 
-/// Returns the system's CA certificates as PEM, for sqlx, which otherwise trusts only a built-in list of public ones.
+/// Returns the system's CA certificates as PEM, for sqlx, which otherwise trusts only a built-in list of public CAs.
 /// Certificates that rustls cannot use are left out, because sqlx would refuse the whole list if it contained such a
 /// certificate.
 pub fn system_authorities_pem() -> Vec<u8> {

@@ -7,13 +7,14 @@ const DEFAULT_ENDPOINT: &str = "https://huggingface.co";
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Connection settings for the hub.
+/// Connection settings for the Hugging Face model hub.
 #[derive(Clone)]
 pub(crate) struct Settings {
     /// The hub or a mirror, without a final slash.
     pub endpoint: String,
+    /// The user's access token for the hub.
     pub token: Option<String>,
-    /// Whether all requests are forbidden.
+    /// Whether offline mode is set, in which no request is sent.
     pub is_offline: bool,
     /// The idle timeout of a connection.
     pub timeout: Duration,

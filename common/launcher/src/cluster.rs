@@ -51,7 +51,7 @@ impl Cluster {
         );
         write_settings(&first, &file)?;
         first.call(&["init", "--settings", &file.to_string_lossy()])?;
-        // The first start generates the release key, which all members must share.
+        // The first start generates the key that signs model releases, which all members must share.
         let mut process = first.serve()?;
         // Wait for the audit event `service-started`, which shows that the signal handlers are installed, so that
         // SIGTERM causes a clean exit.

@@ -187,8 +187,8 @@ impl Postgres {
         let options =
             ["-A", "trust", "-U", "owner", "-E", "UTF8", "--locale=C", "--wal-segsize=1", "-N"];
         run(self.program("initdb").args(options).arg("-D").arg(&data))?;
-        // Cache it atomically. Failure is harmless: another test may have been first, or the directory may be
-        // read-only.
+        // Cache the new data directory atomically. Failure is harmless: another test may have cached one first, or the
+        // executable's directory may be read-only.
         let partial = template.with_extension(unique_suffix());
         if copy(&data, &partial).is_err() || fs::rename(&partial, &template).is_err() {
             let _ = fs::remove_dir_all(&partial);

@@ -41,7 +41,7 @@ impl ProxyAddress {
     /// Parses `[http://][user:password@]host[:port]`. `source` names the variable or setting that the text came from.
     ///
     /// # Errors
-    /// If it is malformed, or the scheme is neither `http` nor `https`.
+    /// If the address is malformed, or the scheme is neither `http` nor `https`.
     pub fn parse(text: &str, source: &'static str) -> Result<Self, ProxyError> {
         Self::parse_with_default_port(text, source, DEFAULT_PORT)
     }

@@ -168,6 +168,7 @@ mod tests {
     #[test]
     fn page_escapes_text_and_has_no_scripts_or_external_resources() {
         let text = "<script>alert(1)</script>\" onload=\"x";
+        // The text appears three times: in `<title>`, in the heading and in the paragraph.
         let page = page(text, &html! { p { (text) } });
         assert_eq!(
             page.matches("&lt;script&gt;alert(1)&lt;/script&gt;&quot;").count(),

@@ -38,7 +38,7 @@ impl Column<'_> {
 }
 
 /// Renders a table. In a narrow window, each row becomes a list of labelled cells. ARIA roles preserve the table
-/// structure for screen readers.
+/// structure for screen readers. The CSS class `unseen` hides the caption visually, and `n` right-aligns numbers.
 pub fn table(caption: &str, columns: &[Column<'_>], rows: &[Vec<Markup>]) -> Markup {
     html! {
         table.cells role="table" {
@@ -63,7 +63,8 @@ pub fn table(caption: &str, columns: &[Column<'_>], rows: &[Vec<Markup>]) -> Mar
     }
 }
 
-/// Renders a name that does not wrap, even at hyphens, unless it is too long for a column.
+/// Renders a name that does not wrap, even at hyphens, unless it is too long for a column. The CSS class `whole`
+/// prevents the wrapping.
 pub fn nowrap(name: &str) -> Markup {
     html! { span.whole[name.len() <= MAX_NOWRAP_BYTES] { (name) } }
 }

@@ -46,8 +46,8 @@ pub fn format_mistakes(mistakes: &[SettingError]) -> String {
     match mistakes {
         [one] => one.to_string(),
         all => {
-            let each = all.iter().map(|mistake| format!("\n  {mistake}"));
-            format!("{} mistakes{}", all.len(), each.collect::<String>())
+            let lines = all.iter().map(|mistake| format!("\n  {mistake}"));
+            format!("{} mistakes{}", all.len(), lines.collect::<String>())
         }
     }
 }
@@ -83,16 +83,16 @@ fn parse_table(text: &str) -> Result<Table, SettingsError> {
     Ok(table)
 }
 
-/// Finds all errors in a table whose deserialization failed with `first`. `check` retries the deserialization.
+/// Finds all errors in a table whose deserialization failed with `first_error`. `check` retries the deserialization.
 fn diagnose(
     mut repaired_table: Table,
     schema: &schemars::Schema,
-    first: SettingError,
+    first_error: SettingError,
     check: &dyn Fn(&Table) -> Option<SettingError>,
 ) -> SettingsError {
     let (mut mistakes, is_repaired) = schema_check::check(schema.as_value(), &mut repaired_table);
     if mistakes.is_empty() {
-        mistakes.push(first);
+        mistakes.push(first_error);
     } else if is_repaired {
         // After all typos are corrected, deserialization may still fail for a reason that the schema cannot express.
         mistakes.extend(check(&repaired_table));
@@ -157,6 +157,7 @@ fn add_typo_suggestion(message: &str) -> String {
     }
     let error_kind =
         ["unknown field", "unknown variant"].into_iter().find(|w| message.starts_with(w));
+    // The first word in backticks is the unknown name, and the following ones are the valid names.
     let mut quoted = message.split('`').skip(1).step_by(2);
     let suggestion = error_kind.zip(quoted.next()).and_then(|(error_kind, word)| {
         let suggestion = nearest(word, quoted)?;

@@ -33,6 +33,7 @@ pub(super) fn check(schema: &Value, table: &mut toml::Table) -> (Vec<SettingErro
 struct SchemaChecker<'a> {
     definitions: Option<&'a Value>,
     mistakes: Vec<SettingError>,
+    /// Whether every error found so far has been corrected in the parsed table.
     is_repaired: bool,
 }
 

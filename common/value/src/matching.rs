@@ -199,6 +199,7 @@ mod tests {
     #[test]
     fn ambiguous_or_unlisted_text_matches_nothing() {
         for (values, text) in [
+            // The text is a full-width letter, which matches both listed values after normalisation.
             (&["a", "A"][..], "Ａ"),
             (&["01", "001"], "1.0"),
             (&["0", "1", "2"], "TRUE"),

@@ -46,7 +46,7 @@ pub fn parse(text: &[u8]) -> Option<f64> {
 }
 
 /// Parses a cell of a numeric column. In addition to [`parse`], accepts currency amounts, Fortran exponents, and the
-/// negatives `(5)` and `12-` (but not the school grade `2-`).
+/// negatives `(5)` and `12-` (but not a single digit with a trailing minus, such as `2-`, which may be a school grade).
 pub fn parse_amount(text: &[u8]) -> Option<f64> {
     parse(text).or_else(|| {
         let (sign, number) =
@@ -127,7 +127,7 @@ fn separator_format(text: &str) -> NumberFormat {
     let point = has_valid_grouping(digits, &[',', ' ', '\''], '.');
     let comma = has_valid_grouping(digits, &['.', ' ', '\''], ',');
     match (point, comma) {
-        // 1 234 has no comma or point, so it is unambiguous.
+        // A number such as `1 234` has no comma or point, so it is unambiguous.
         (true, true) if !digits.contains([',', '.']) => NumberFormat::Point,
         (true, true) => NumberFormat::Ambiguous,
         (true, false) => NumberFormat::Point,

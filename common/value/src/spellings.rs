@@ -58,12 +58,12 @@ fn find_booleans<'a>(list: &[&'a str], all_boolean: bool) -> [Option<&'a str>; 2
     let has_y_and_n = list.len() <= 4 && has_letter("y") && has_letter("n");
     let denotes_boolean = |text: &str, wanted: bool| {
         // `f` and `t` count as booleans only in a list of two values, because `f` often means female.
-        let is_word = match text.len() {
+        let is_boolean_without_pair = match text.len() {
             1 if matches!(text, "y" | "Y" | "n" | "N") => all_boolean || has_y_and_n,
             1 => all_boolean && !matches!(text, "f" | "F" | "t" | "T"),
             _ => is_yes_or_no(text.as_bytes()),
         };
-        (is_word || is_pair) && parse_bool(text.as_bytes()) == Some(wanted)
+        (is_boolean_without_pair || is_pair) && parse_bool(text.as_bytes()) == Some(wanted)
     };
     // A single letter is ambiguous: in a list with "S", "N" means north.
     let is_whole_word = |text: &str| text.len() > 1 && is_yes_or_no(text.as_bytes());

@@ -24,6 +24,7 @@ const SUPPORTED_JOBS: f64 = 100.0;
 /// is multiplied by `1 + e^epsilon`.
 pub(super) fn delta_share(epsilon: f64, reserved_delta: f64, additive: f64, distance: f64) -> f64 {
     let used = (1.0 + exp(epsilon)) * distance + additive;
+    // Round up, so that floating-point error cannot understate the share.
     used * (1.0 + 1e-12) / reserved_delta.next_down()
 }
 

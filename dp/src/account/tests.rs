@@ -137,7 +137,8 @@ fn joined_terms_are_at_least_as_strict_as_both_accounts() {
     assert!(joint.mu_squared > 0.99 * lower.mu_squared);
     assert_eq!(terms(4.0).joined(&terms(4.0)), terms(4.0));
     assert_eq!(renyi_only_terms(4.0).joined(&renyi_only_terms(4.0)).order, terms(4.0).order);
-    // Terms that cannot replace an account's current terms.
+    // Replacement terms must not raise epsilon, drop the Gaussian limit, raise the Renyi order (as `terms(3.0)` does)
+    // or raise the Renyi limit.
     let (epsilon_four, old) = (terms(4.0), renyi_only_terms(4.0));
     assert!(
         !terms(5.0).can_replace(&epsilon_four)
@@ -172,6 +173,7 @@ fn query_cost_is_inversely_proportional_to_noise_variance() {
         terms(4.0).share_of(&release.unwrap()).unwrap()
     };
     let mu_squared = terms(4.0).gaussian.unwrap().mu_squared;
+    // A noise multiplier of 20 costs `1 / 20^2`, out of the account's limit `mu_squared`.
     assert!((share(20.0) * 400.0 * mu_squared - 1.0).abs() < 1e-6);
     assert!((share(10.0) / share(20.0) - 4.0).abs() < 1e-6);
     assert!(share(0.5) > 1.0);

@@ -66,6 +66,8 @@ mod tests {
 
     #[test]
     fn calibration_matches_reference_noise_multipliers() {
+        // Each case is a target epsilon and its noise multiplier, rounded to two decimals, for 200 steps at sampling
+        // rate 0.1.
         for (target, expected) in [(1.0, 6.59), (2.0, 3.58), (4.0, 2.05), (8.0, 1.28)] {
             let zero_curve = RdpCurve::zero();
             let z = calibrate(target, 1e-6, &zero_curve, 200, 0.1, &zero_curve).unwrap();
@@ -90,6 +92,8 @@ mod tests {
             calibrate(2.0, 1e-6, &zero_curve, 200, 0.1, &zero_curve).unwrap();
         let z_with_statistics = calibrate(2.0, 1e-6, &statistics, 200, 0.1, &zero_curve).unwrap();
         assert!(z_with_statistics > z_without_statistics * 1.01);
+        // One unsampled release at noise multiplier 1 alone costs an epsilon above 5, so the target of 2 is
+        // unreachable.
         let expensive = subsampled_gaussian(1.0, 1.0).unwrap();
         let refused = calibrate(2.0, 1e-6, &expensive, 200, 0.1, &zero_curve);
         assert!(matches!(refused, Err(DpError::Unreachable { floor, .. }) if floor > 5.0));

@@ -17,7 +17,8 @@ pub const MAX_NOISE_MULTIPLIER: f64 = 1e9;
 /// Relative error allowed for every product and function in the logarithm of a term of the sum in
 /// `subsampled_gaussian`.
 const TERM_RELATIVE_ERROR: f64 = 8.0 * f64::EPSILON;
-/// Absolute error allowed for a term's logarithm and for the sum of at most 1023 terms.
+/// Absolute error allowed for a term's logarithm and for the sum of the terms, of which there are 1023 at the highest
+/// Renyi order, 1024.
 const TERM_ABSOLUTE_ERROR: f64 = LN_BINOMIAL_ERROR + 1e-12;
 
 /// Cached curves, keyed by the bits of the sampling rate and noise multiplier. A plan needs dozens, and every agency in
@@ -138,6 +139,7 @@ mod tests {
             assert!(value >= exact, "q={q} z={z}: {value} < {exact}");
             assert!(value <= exact * (1.0 + 1e-10), "q={q} z={z}: {value} > {exact}");
         }
+        // Without sampling, the divergence is `order / (2 z^2)`.
         assert!((rdp_at_order(1.0, 2.0, 64) - 8.0).abs() < 1e-12);
     }
 

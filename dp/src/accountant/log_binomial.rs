@@ -6,9 +6,9 @@ const TABLE_SIZE: usize = 1025;
 
 /// Absolute error bound of [`ln_binomial`].
 ///
-/// Each `ln k` is off by at most one unit in the last place of a number below 7, so a sum of 1024 of them (compensated,
-/// plus one final rounding near `ln 1024!`, about 6078) is off by less than 2e-12; a coefficient takes three such sums
-/// and two subtractions.
+/// Each `ln k` is off by at most one unit in the last place of a number below 7, so a sum of 1024 of them (with Kahan
+/// summation, plus one final rounding near `ln 1024!`, about 6078) is off by less than 2e-12; a coefficient takes three
+/// such sums and two subtractions.
 pub(crate) const LN_BINOMIAL_ERROR: f64 = 8e-12;
 
 /// Returns the logarithm of `n` choose `k` for `k <= n <= 1024`, and minus infinity otherwise.

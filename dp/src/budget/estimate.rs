@@ -20,27 +20,27 @@ impl JobPrivacy {
     pub fn pld_estimate(&self, adversary: Adversary) -> Result<f64, DpError> {
         let bound = self.guarantee(adversary)?;
         let delta = bound.delta_terms.remaining;
-        let estimate_part = |unit| self.estimate_for(unit, adversary, delta);
+        let estimate_part = |partition| self.estimate_for(partition, adversary, delta);
         let estimates = self.unit_parts().map(estimate_part).collect::<Result<Vec<f64>, _>>()?;
         // Cap the estimate at the guaranteed bound. A bound from loss distributions is about as tight as the estimate,
         // so the estimate could otherwise slightly exceed it.
         Ok(estimates.into_iter().fold(0.0, f64::max).min(bound.epsilon.epsilon))
     }
 
-    /// Returns the estimate for a privacy unit in the data partition `unit` (training or held-out).
-    fn estimate_for(&self, unit: Part, adversary: Adversary, delta: f64) -> Result<f64, DpError> {
-        let (mut uses, mut discrete_correction) = (Vec::new(), 0.0);
-        let relevant = self.releases().filter(|planned| planned.part.includes(unit));
+    /// Returns the estimate for a privacy unit in the data partition `partition` (training or held-out).
+    fn estimate_for(&self, partition: Part, adversary: Adversary, delta: f64) -> Result<f64, DpError> {
+        let (mut mechanisms_with_counts, mut discrete_correction) = (Vec::new(), 0.0);
+        let relevant = self.releases().filter(|planned| planned.part.includes(partition));
         for ReleaseSeries { release, count, .. } in relevant {
             let shares = adversary.honest_shares(release);
             let noise_multiplier = release.noise_multiplier_with(shares)?;
             let sampling_rate = release.parameters.sampling_rate;
-            uses.push((LossMechanism::SampledGaussian { sampling_rate, noise_multiplier }, *count));
+            mechanisms_with_counts.push((LossMechanism::SampledGaussian { sampling_rate, noise_multiplier }, *count));
             let tau = discrete_sum_tau(release.sigma_local, shares);
             discrete_correction +=
                 2.0 * tau * release.parameters.dimension as f64 * f64::from(*count);
         }
-        Ok(pld_epsilon(&uses, delta)? + discrete_correction)
+        Ok(pld_epsilon(&mechanisms_with_counts, delta)? + discrete_correction)
     }
 }
 
@@ -51,6 +51,7 @@ mod tests {
 
     #[test]
     fn estimate_is_below_the_bound_and_grows_with_the_adversary() {
+        // The cohort has 20 agencies, with at least 17 survivors and at most 2 colluders.
         let job = example(20, 17, 2);
         let mut last = 0.0;
         for adversary in Adversary::ALL {

@@ -53,11 +53,11 @@ impl JobPrivacy {
     /// # Errors
     /// As [`JobPrivacy::rdp`].
     pub fn rdp_against(&self, adversary: Adversary) -> Result<RdpCurve, DpError> {
-        let mut totals: Vec<_> = self.unit_parts().map(|unit| (unit, RdpCurve::zero())).collect();
+        let mut totals: Vec<_> = self.unit_parts().map(|unit_part| (unit_part, RdpCurve::zero())).collect();
         for ReleaseSeries { release, count, part, .. } in self.releases() {
             let series_curve =
                 release.rdp_with_honest(adversary.honest_shares(release))?.times(*count);
-            for (_, total) in totals.iter_mut().filter(|(unit, _)| part.includes(*unit)) {
+            for (_, total) in totals.iter_mut().filter(|(unit_part, _)| part.includes(*unit_part)) {
                 *total += &series_curve;
             }
         }
@@ -140,6 +140,7 @@ impl JobPrivacy {
             let samples = f64::from(*count) * shares * release.parameters.dimension as f64;
             total += samples * release.sampler_variation()?;
         }
+        // The factor keeps the result an upper bound despite floating-point rounding.
         Ok(total * (1.0 + 1e-12))
     }
 }

@@ -39,7 +39,8 @@ impl Accountant {
 pub(super) struct NoiseAccounting<'a> {
     job: &'a JobPrivacy,
     adversary: Adversary,
-    /// For each data partition (training, held-out), the loss of the releases that use it.
+    /// For each data partition (training, held-out), the privacy-loss distribution of the releases that use it. `None`
+    /// with the Renyi accountant.
     losses: Option<Vec<JobLoss>>,
     curve: OnceCell<RdpCurve>,
 }
@@ -50,11 +51,11 @@ impl<'a> NoiseAccounting<'a> {
             Accountant::Renyi => None,
             Accountant::Losses => {
                 let noise = |ReleaseSeries { release, count, .. }: &ReleaseSeries| {
-                    let shares = adversary.honest_shares(release);
-                    Ok::<_, DpError>((release.continuous_with(shares)?, *count))
+                    let honest_noise_shares = adversary.honest_shares(release);
+                    Ok::<_, DpError>((release.continuous_with(honest_noise_shares)?, *count))
                 };
-                let part_loss = |unit: Part| {
-                    let relevant = job.releases().filter(|planned| planned.part.includes(unit));
+                let part_loss = |data_partition: Part| {
+                    let relevant = job.releases().filter(|planned| planned.part.includes(data_partition));
                     let noise = relevant.map(noise).collect::<Result<Vec<_>, _>>()?;
                     JobLoss::new(&noise, job.delta)
                 };
@@ -72,6 +73,7 @@ impl<'a> NoiseAccounting<'a> {
         if let Some(epsilon) =
             losses.and_then(|part_losses| part_losses.iter().try_fold(0.0, larger))
         {
+            // Order 0 marks an epsilon that does not come from Renyi divergence.
             return Ok(Epsilon { epsilon, delta, order: 0 });
         }
         if self.curve.get().is_none() {

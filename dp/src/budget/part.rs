@@ -1,6 +1,7 @@
 //! Parallel composition over the training units and the units held out for evaluation.
 //!
-//! Each unit's content assigns it to exactly one part, so a job costs the maximum over the parts instead of their sum.
+//! A privacy unit's own data determine which one of these two parts it belongs to, so a job costs the maximum over the
+//! parts instead of their sum.
 //!
 //! Let two tables differ by one unit, which is in one part of the larger table. The other part is the same in both
 //! tables, and so is the distribution of every release on that part, whatever was published before it: its privacy loss
@@ -31,16 +32,16 @@ impl Part {
     /// The disjoint parts. Each unit is in exactly one.
     pub const DISJOINT: [Self; 2] = [Self::Trained, Self::HeldOut];
 
-    /// Whether releases on this part can depend on a unit in the part `unit`, which is one of [`Self::DISJOINT`].
+    /// Whether releases on this part can depend on a unit in the part `unit_part`, which is one of [`Self::DISJOINT`].
     #[must_use]
-    pub fn includes(self, unit: Self) -> bool {
-        self == Self::All || self == unit
+    pub fn includes(self, unit_part: Self) -> bool {
+        self == Self::All || self == unit_part
     }
 
     /// Whether one unit can affect both a release on `self` and a release on `other`.
     #[must_use]
     pub fn overlaps(self, other: Self) -> bool {
-        Self::DISJOINT.into_iter().any(|unit| self.includes(unit) && other.includes(unit))
+        Self::DISJOINT.into_iter().any(|unit_part| self.includes(unit_part) && other.includes(unit_part))
     }
 
     /// Whether this part contains all units. Serialisation omits this default.
@@ -51,8 +52,8 @@ impl Part {
 
     /// Returns the larger of the two disjoint parts' total costs. `add` combines two costs.
     pub fn max_total_cost(costs: &[(Self, f64)], add: impl Fn(f64, f64) -> f64) -> f64 {
-        let sum = |unit: Self| {
-            let applicable_costs = costs.iter().filter(|(part, _)| part.includes(unit));
+        let sum = |unit_part: Self| {
+            let applicable_costs = costs.iter().filter(|(part, _)| part.includes(unit_part));
             applicable_costs.fold(0.0, |sum, (_, cost)| add(sum, *cost))
         };
         Self::DISJOINT.map(sum).into_iter().fold(0.0, f64::max)

@@ -70,17 +70,17 @@ impl RunningEpsilon {
         for SeriesCost { name, planned, part, cost } in &self.kinds {
             let count = count(name);
             is_complete &= count >= *planned;
-            for ((unit, curve), paid) in Part::DISJOINT.iter().zip(&mut curves).zip(&mut paid) {
+            for ((disjoint_part, curve), paid) in Part::DISJOINT.iter().zip(&mut curves).zip(&mut paid) {
                 match cost {
-                    _ if !part.includes(*unit) => {}
-                    Cost::Curve(each) => *curve += &each.times(count),
+                    _ if !part.includes(*disjoint_part) => {}
+                    Cost::Curve(release_curve) => *curve += &release_curve.times(count),
                     Cost::Price(price) => *paid = f64::next_up(*paid + price.total_for(count)),
                 }
             }
         }
         // A privacy unit is either trained on or held out, so take the larger of the two parts' costs.
-        let [(curve, paid), (other, other_paid)] = [(&curves[0], paid[0]), (&curves[1], paid[1])];
-        let (curve, paid) = (curve.pointwise_max(other), paid.max(other_paid));
+        let [(curve, paid), (other_curve, other_paid)] = [(&curves[0], paid[0]), (&curves[1], paid[1])];
+        let (curve, paid) = (curve.pointwise_max(other_curve), paid.max(other_paid));
         match &self.job_bound {
             None => Ok(epsilon(&curve, self.delta)?.epsilon),
             Some((job_epsilon, _)) if is_complete => Ok(*job_epsilon),
@@ -99,6 +99,7 @@ mod tests {
     #[test]
     fn running_epsilon_rises_to_the_job_epsilon() {
         for accountant in [Accountant::Renyi, Accountant::Losses] {
+            // The job has a cohort of 20, at least 17 survivors, and 2 colluders.
             let job = JobPrivacy { accountant, ..example(20, 17, 2) };
             let guarantee = job.guarantee(super::super::Adversary::Colluders).unwrap();
             let running = job.running_epsilon(guarantee.delta_terms.remaining).unwrap();

@@ -23,12 +23,12 @@ impl JobPrivacy {
     /// multiplier is rounded up to a multiple of 1/1000, so that it can be written into a plan. `main` gives the kind,
     /// parameters, count and data partition of the main releases; the noise multiplier in those parameters is ignored.
     ///
-    /// With [`Accountant::Losses`], the whole job also fits into a new privacy budget (account) of that epsilon and
-    /// delta, so that no agency with such a budget refuses the job. Fitting the budget takes about 1 % more noise than
-    /// the target alone at sampling rates of at least 0.1, and more for small rates and few releases: 5 % for 22
-    /// releases at 0.01, and 8 % or more at 0.001. All parties compute bit-identical results, because the search uses
-    /// no math library. The exception is a job that cannot fit such an account with any amount of noise, which falls
-    /// back to Renyi calibration.
+    /// With the privacy loss distribution accountant ([`Accountant::Losses`]), the whole job also fits into a new
+    /// privacy budget (account) of that epsilon and delta, so that no agency with such a budget refuses the job.
+    /// Fitting the budget takes about 1 % more noise than the target alone at sampling rates of at least 0.1, and more
+    /// for small rates and few releases: 5 % for 22 releases at 0.01, and 8 % or more at 0.001. All parties compute
+    /// bit-identical results, because the search uses no platform-dependent math library. The exception is a job that
+    /// cannot fit such an account with any amount of noise, which falls back to Renyi calibration.
     ///
     /// # Errors
     /// If a parameter is outside its domain, if the target cannot be met, or if the noise does not fit
@@ -96,6 +96,7 @@ fn price(limit: &GaussianLimit, planned: &ReleaseSeries) -> Result<(Part, f64), 
 
 /// The releases whose noise is being calibrated.
 struct UncalibratedReleases {
+    /// The sampling rate.
     rate: f64,
     count: u32,
     part: Part,
@@ -175,8 +176,9 @@ impl UncalibratedReleases {
             }
             Ok::<_, DpError>(curve)
         };
-        for unit in Part::DISJOINT {
-            let floor = epsilon(&curve(&|part| part.includes(unit))?, delta)?.epsilon;
+        // `floor` is the epsilon of the other releases alone, which no noise on the main releases can lower.
+        for partition in Part::DISJOINT {
+            let floor = epsilon(&curve(&|part| part.includes(partition))?, delta)?.epsilon;
             if floor > target {
                 return Err(DpError::Unreachable { target, delta, floor });
             }

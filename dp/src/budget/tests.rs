@@ -63,16 +63,16 @@ fn example_job_has_expected_epsilons() {
 fn deductions_from_delta_are_small_but_nonzero() {
     let job = example(20, 17, 2);
     let g = job.guarantee(Adversary::Colluders).unwrap();
-    let t = g.delta_terms;
+    let terms = g.delta_terms;
     assert_eq!(g.epsilon.delta, 1e-6);
-    assert!(t.remaining < 1e-6 && t.remaining > 0.9999 * 1e-6);
-    assert!(t.rounding + t.sampler + t.masking + t.cryptography + t.remaining <= 1e-6);
-    assert!(t.at_epsilon >= g.epsilon.epsilon);
+    assert!(terms.remaining < 1e-6 && terms.remaining > 0.9999 * 1e-6);
+    assert!(terms.rounding + terms.sampler + terms.masking + terms.cryptography + terms.remaining <= 1e-6);
+    assert!(terms.at_epsilon >= g.epsilon.epsilon);
     // The job has 15 honest noise shares, 300 releases and a million coordinates. `tv` bounds the total variation
     // distance of one sample.
     let tv = total_variation_bound(job.main.release.sigma_local).unwrap();
-    let expected = (1.0 + t.at_epsilon.exp()) * 15.0 * 300.0 * 1e6 * tv;
-    assert!((t.sampler / expected - 1.0).abs() < 1e-9 && t.sampler > 0.0);
+    let expected = (1.0 + terms.at_epsilon.exp()) * 15.0 * 300.0 * 1e6 * tv;
+    assert!((terms.sampler / expected - 1.0).abs() < 1e-9 && terms.sampler > 0.0);
     assert_eq!(job.guarantee(Adversary::Public).unwrap().delta_terms.masking, 0.0);
     let job_with_tiny_delta = JobPrivacy { delta: 1e-12, ..job };
     assert!(matches!(job_with_tiny_delta.epsilon(), Err(DpError::DeltaExhausted { .. })));
@@ -145,16 +145,16 @@ fn with_noise(noise: NoiseScope) -> JobPrivacy {
 fn local_noise_guarantee_holds_against_all_other_parties() {
     let (local, distributed) = (with_noise(NoiseScope::Local), with_noise(NoiseScope::Distributed));
     let epsilon = |job: &JobPrivacy, a| job.guarantee(a).unwrap().epsilon.epsilon;
-    let charged = epsilon(&local, Adversary::Colluders);
-    assert_eq!(charged, epsilon(&local, Adversary::EverybodyElse));
+    let local_epsilon = epsilon(&local, Adversary::Colluders);
+    assert_eq!(local_epsilon, epsilon(&local, Adversary::EverybodyElse));
     // The same multiplier costs the same (apart from the delta set aside for a failure of masking) ...
-    let shared = epsilon(&distributed, Adversary::Colluders);
-    assert!((charged / shared - 1.0).abs() < 1e-3, "{charged} {shared}");
+    let distributed_epsilon = epsilon(&distributed, Adversary::Colluders);
+    assert!((local_epsilon / distributed_epsilon - 1.0).abs() < 1e-3, "{local_epsilon} {distributed_epsilon}");
     // ... but each node's noise is larger by the square root of the number of honest survivors.
     let sqrt_honest = f64::from(distributed.main.release.honest_survivors).sqrt();
     let ratio = local.main.release.sigma_local / distributed.main.release.sigma_local;
     assert!((ratio / sqrt_honest - 1.0).abs() < 1e-9);
-    assert!(epsilon(&local, Adversary::Public) < charged / 2.0);
+    assert!(epsilon(&local, Adversary::Public) < local_epsilon / 2.0);
     assert!(!Adversary::Colluders.relies_on_masking(NoiseScope::Local));
 }
 
@@ -173,7 +173,8 @@ fn central_noise_counts_every_share() {
     assert!((z / central.parameters.noise_multiplier - 1.0).abs() < 1e-9);
 }
 
-/// An auxiliary release is counted in the bound, the estimate and the calibration.
+/// An auxiliary release is counted in the guaranteed epsilon, in its estimate from privacy-loss distributions, and in
+/// the noise calibration.
 #[test]
 fn evaluation_is_charged_to_the_privacy_budget() {
     let job = example(20, 17, 2);
@@ -221,6 +222,7 @@ fn pld_accountant_needs_less_noise_than_rdp() {
         assert_eq!((z(&pld_job) * 1000.0).round() / 1000.0, z(&pld_job));
         let epsilon = pld_job.epsilon().unwrap();
         assert!(epsilon.epsilon <= target && epsilon.epsilon > 0.85 * target, "{epsilon:?}");
+        // Order 0 means that epsilon came from privacy-loss distributions.
         assert_eq!((epsilon.order, pld_job.accountant), (0, Accountant::Losses));
         // The numerical accountant gives an upper estimate for the same releases.
         let estimate = pld_job.pld_estimate(Adversary::Colluders).unwrap();
@@ -230,6 +232,7 @@ fn pld_accountant_needs_less_noise_than_rdp() {
             let (release, count) = (&planned.release, planned.count);
             let noise = release.continuous().unwrap();
             let (_, price) = account.price(&release.rdp().unwrap(), Some(&noise), count).unwrap();
+            // `f64::MAX` rules out Renyi accounting, so the job must fit under Gaussian accounting.
             spent.plus(Spent { rdp: f64::MAX, gaussian: price.unwrap().total_for(count) })
         });
         assert_eq!(
@@ -255,6 +258,7 @@ fn very_large_target_epsilon_falls_back_to_rdp() {
         assert!(z(&pld_job) <= z(&renyi_job), "{target}");
         assert!(pld_job.epsilon().unwrap().epsilon <= target);
     }
+    // This release alone costs an epsilon above 4, so no amount of training noise reaches the target of 2.
     let expensive = with_auxiliary(&example(20, 17, 2), "statistics", 1.0, 1).others;
     let main = ("training", &template, 300, Part::All);
     let refused = JobPrivacy::calibrate(Accountant::Losses, 2.0, 1e-6, expensive, main);

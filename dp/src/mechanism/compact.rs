@@ -52,17 +52,18 @@ impl Compact {
 }
 
 /// Returns a bound D, exceeded with probability at most [`BETA`], on the L2 distance between two vectors of `d`
-/// coordinates that are rounded with the same randomness and were at most `before` apart:
-/// `D^2 = M^2 + d/4 + sqrt(2 ln(1/beta)) (M + sqrt(d)/2)` with `M = before + sqrt(d) 2^-16` (see `SHARED_BIAS`).
-/// Kairouz, Liu, Steinke 2021 repeat their rounding until this bound holds; here a vector is rounded only once.
+/// coordinates that are rounded with the same randomness and were at most `input_distance` apart:
+/// `D^2 = M^2 + d/4 + sqrt(2 ln(1/beta)) (M + sqrt(d)/2)` with `M = input_distance + sqrt(d) 2^-16` (see
+/// `SHARED_BIAS`). Kairouz, Liu, Steinke 2021 repeat their rounding until this bound holds; here a vector is rounded
+/// only once.
 ///
 /// If two vectors are rounded with the same randomness, then in each coordinate the difference of the results is
 /// distributed as a stochastic rounding of the vectors' difference, whatever the data are.
-pub(super) fn rounded_distance(before: f64, d: f64) -> f64 {
-    let root = d.sqrt();
-    let mean = before + root * SHARED_BIAS;
-    let tail = (2.0 * LN_INVERSE_BETA).sqrt() * (mean + root / 2.0);
-    (mean * mean + d / 4.0 + tail).sqrt() * (1.0 + 16.0 * f64::EPSILON)
+pub(super) fn rounded_distance(input_distance: f64, d: f64) -> f64 {
+    let root_d = d.sqrt();
+    let biased_distance = input_distance + root_d * SHARED_BIAS;
+    let tail = (2.0 * LN_INVERSE_BETA).sqrt() * (biased_distance + root_d / 2.0);
+    (biased_distance * biased_distance + d / 4.0 + tail).sqrt() * (1.0 + 16.0 * f64::EPSILON)
 }
 
 /// Returns an upper bound, exceeded with probability below 1e-13, on the size of a Poisson sample with expectation
@@ -85,8 +86,8 @@ mod tests {
     }
 
     /// The distance between two roundings with the same randomness stays below the bound, the bound is nearly tight,
-    /// and the mean squared distance is `size^2 + d f (1 - f)`, where f is the fractional part of each coordinate's
-    /// shift.
+    /// and the mean squared distance is `size^2 + d f (1 - f)`, where `size` is the L2 distance before rounding and f
+    /// is the fractional part of each coordinate's shift.
     #[test]
     fn rounded_distance_bounds_actual_roundings() {
         for (d, size) in [(256_usize, 20.0_f64), (4096, 64.0), (4096, 400.0)] {

@@ -56,8 +56,9 @@ pub struct ReleaseParameters {
     /// `(1 + eta) * clip_norm`. If the error bound of a plain f64 sum of `max_units_per_node` terms is larger, that
     /// bound is used instead.
     pub float_error: f64,
-    /// Number of units in a node's batch for which the clamp and lanes are sized. A larger batch may be clamped, which
-    /// does not affect privacy, but `float_error` must bound the rounding error of that larger batch too.
+    /// Number of privacy units in a node's batch for which the clamp and lanes are sized. A larger batch may be
+    /// clamped, which does not affect privacy, but `float_error` must bound the rounding error of that larger batch
+    /// too.
     pub max_units_per_node: u64,
     /// The noise shares on which the guarantee relies.
     #[serde(default, skip_serializing_if = "NoiseScope::is_default")]
@@ -71,8 +72,8 @@ pub struct ReleaseParameters {
     /// (without the count) before rounding, and its inverse to the sum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compact: Option<Compact>,
-    /// Selects exact encoding, in which units contribute integers. `clip_norm` bounds one unit's contribution on a
-    /// scale where a count adds 1, and `max_units_per_node` counts rows. The sampling rate must be 1.
+    /// Selects exact encoding, in which privacy units contribute integers. `clip_norm` bounds one unit's contribution
+    /// on a scale where a count adds 1, and `max_units_per_node` counts rows. The sampling rate must be 1.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exact: bool,
     /// Whether each coordinate belongs to a single node, with all others adding 0. That node's value may then fill the
@@ -136,8 +137,9 @@ impl ReleaseParameters {
     /// For wide encoding, the job's plan caps `max_units_per_node` at 2^20, even if the table is larger. Compact
     /// encoding needs the uncapped number of units to size its clamp, so its sensitivity includes the plain-sum bound
     /// for that number. This is conservative: nodes add up partial sums, and `float_error` already covers the smaller
-    /// error of that method. Dropping the plain-sum bound would change the release for every party without benefit:
-    /// sums over samples of such large tables fill nearly all 32 bits of a lane, so wide encoding does equally well.
+    /// error of that method. Dropping the plain-sum bound would change the release parameters that every party derives,
+    /// without benefit: sums over samples of such large tables fill nearly all 32 bits of a lane, so wide encoding does
+    /// equally well.
     ///
     /// # Errors
     /// If `max_units_per_node` is outside its domain.

@@ -41,7 +41,8 @@ impl ReleaseParameters {
         Err(DpError::parameter("fallback_survivors", fallback, requirement))
     }
 
-    /// The largest noise share of any attempt, given the release's `sigma_local`. Lanes must have room for it.
+    /// The largest sigma of a node's noise share in any attempt, given the release's `sigma_local`. Lanes must be wide
+    /// enough for that noise.
     pub(super) fn largest_share(&self, sigma_local: f64) -> f64 {
         self.share_for(sigma_local, self.lowest_survivor_count())
     }
@@ -78,7 +79,8 @@ impl Release {
         }
     }
 
-    /// Bound on the total variation distance of one noise sample, over all attempts.
+    /// Bound on the total variation distance between one noise sample and an exact discrete Gaussian: the maximum over
+    /// all survivor counts for which an attempt may be calibrated.
     ///
     /// # Errors
     /// If a noise share is outside the sampler's domain.
@@ -134,6 +136,8 @@ mod tests {
             let full_cohort =
                 Release::derive(&dropout_tolerant.parameters.clone().for_whole_cohort()).unwrap();
             let ratio = |a: f64, b: f64| (a / b * 1e9).round() / 1e9;
+            // With 2 colluders, 10 survivors give 8 honest shares and 8 survivors give 6, so the ratio is
+            // `sqrt(6 / 8)`.
             assert_eq!(ratio(full_cohort.sigma_local, dropout_tolerant.sigma_local), 0.866_025_404);
             assert_eq!(
                 ratio(full_cohort.for_survivors(8).sigma_local, dropout_tolerant.sigma_local),
@@ -152,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fallback_without_honest_noise_is_refused() {
+    fn fallback_must_be_above_colluders_and_below_min_survivors() {
         for fallback in [0, 2, 10, 11] {
             let fallback_survivors = Some(fallback);
             let parameters =

@@ -40,13 +40,13 @@ pub(super) fn lower_tail(weights: &[UBig]) -> Vec<u128> {
 /// `exp(-k^2 / (2 sigma^2))` for k = 1, 2, ..., by the recurrence w_{k+1} = w_k r_k,
 /// r_k = exp(-(2k+1) / (2 sigma^2)).
 pub(super) fn gaussian_weights(sigma: f64) -> Vec<UBig> {
-    let ratio = exp_minus_inverse(sigma, 1);
-    let mut step = exp_minus_inverse(sigma, 2);
+    let ratio_decay = exp_minus_inverse(sigma, 1);
+    let mut weight_ratio = exp_minus_inverse(sigma, 2);
     let mut weight = UBig::ONE << FRACTION_BITS;
     let mut weights = Vec::new();
     for _ in 0..table_radius(sigma) {
-        weight = (weight * &step) >> FRACTION_BITS;
-        step = (step * &ratio) >> FRACTION_BITS;
+        weight = (weight * &weight_ratio) >> FRACTION_BITS;
+        weight_ratio = (weight_ratio * &ratio_decay) >> FRACTION_BITS;
         weights.push(weight.clone());
     }
     weights
@@ -74,8 +74,8 @@ fn to_fixed_point(v: Float) -> UBig {
 /// `exp(-1 / (factor sigma^2))` in units of 2^-256, rounded down; `sigma` is converted from f64 without rounding.
 fn exp_minus_inverse(sigma: f64, factor: u32) -> UBig {
     let sigma = float(sigma);
-    let variance = &sigma * &sigma * with_precision(Float::from(factor));
-    to_fixed_point((-(with_precision(Float::ONE) / variance)).exp())
+    let scaled_variance = &sigma * &sigma * with_precision(Float::from(factor));
+    to_fixed_point((-(with_precision(Float::ONE) / scaled_variance)).exp())
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use crate::error::{DpError, check_range};
 
-/// Largest sigma served by one table.
+/// Largest sigma for which a sample is a single draw from the table.
 const SINGLE_TABLE_MAX: f64 = 1024.0;
 
 /// Smoothing parameter. It limits the stride k of a two-draw sample `x1 + k * x2`: `1 + k^2 <= sigma / SMOOTHING`. With
@@ -16,7 +16,7 @@ const RADIUS_IN_SIGMAS: f64 = 13.4;
 /// The structure of a sampler: one table draw `x1` if the stride is 0, and otherwise `x1 + stride * x2` from two draws.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Layout {
-    /// The realised sigma, rounded down.
+    /// The requested sigma. The samples' actual sigma is equal to it, or larger by a rounding error.
     pub sigma: f64,
     /// The exact sigma of the distribution in the table.
     pub table_sigma: f64,

@@ -5,8 +5,8 @@
 //! ([`PreparedNoise`]), not while a peer can time it.
 //!
 //! A table reads the 32-bit words of the generator lazily: a sample is determined by 128 bits, but the first 32 suffice
-//! unless they equal those of a CDF threshold. The number of words that a vector consumes therefore depends on the
-//! seed. A given seed still yields the same samples in every run.
+//! unless they equal those of a CDF threshold. The number of words that a vector of samples consumes therefore depends
+//! on the seed. A given seed still yields the same samples in every run.
 
 mod cdf;
 mod layout;
@@ -54,6 +54,7 @@ impl DiscreteGaussian {
         }
         let tail = cdf::lower_tail(&cdf::gaussian_weights(layout.table_sigma));
         let table = Table::new(&tail, layout.table_sigma);
+        // A stride of 0 means that a sample is a single draw. Otherwise it is `x1 + stride * x2`.
         let factors = if layout.stride == 0 { vec![1] } else { vec![1, layout.stride] };
         let sum = Arc::new(TableSum::new(table, factors));
         let mut cache = in_use();

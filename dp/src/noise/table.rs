@@ -50,7 +50,8 @@ impl Table {
         i64::from(below + u32::from(word > bound)) - self.offset
     }
 
-    /// Searches the thresholds of one cell, drawing the remaining 96 bits only on a tie.
+    /// Searches the thresholds of one cell, drawing the remaining 96 bits only if `word` equals the first 32 bits of a
+    /// threshold. `below` is the number of thresholds below the cell.
     #[cold]
     #[inline(never)]
     fn search(&self, word: u32, below: u32, next_word: &mut dyn FnMut() -> u32) -> i64 {
@@ -110,7 +111,7 @@ mod tests {
         below + above - k
     }
 
-    /// Returns the table's sample for a word, and the number of further words that it consumed.
+    /// Returns the table's sample for a word, and the number of further 32-bit words that it consumed.
     fn sample_counting_words(table: &Table, word: u128) -> (i64, u32) {
         let mut read = 1;
         let value = table.value(prefix(word), &mut || {

@@ -11,10 +11,10 @@ fn chi_square_z_score(sampler: &DiscreteGaussian, sigma: f64, n: usize, seed: u8
     let mut rng = SecretRng::danger_deterministic([seed; 32]);
     let width = ((sigma / 8.0).floor() as i64).max(1);
     // The bin edges are odd multiples of half the bin width, so that zero is in the middle of a bin.
-    let half = ((3.2 * sigma) as i64 / width).max(3);
-    let bins = (2 * half + 1) as usize;
+    let bins_per_side = ((3.2 * sigma) as i64 / width).max(3);
+    let bins = (2 * bins_per_side + 1) as usize;
     let bin = |x: i64| {
-        let b = (x + width / 2).div_euclid(width) + half;
+        let b = (x + width / 2).div_euclid(width) + bins_per_side;
         if b < 0 { 0 } else { ((b + 1) as usize).min(bins + 1) }
     };
     let reach = (10.0 * sigma) as i64 + 10;
@@ -77,7 +77,8 @@ fn first_four_moments_match_the_normal_distribution() {
         let mean_of =
             |p: i32| values.iter().map(|x| (*x as f64 / sigma).powi(p)).sum::<f64>() / n as f64;
         let root = (n as f64).sqrt();
-        // For sigma >= 1 the moments are those of the normal distribution within 1e-7.
+        // For sigma >= 1 the moments are those of the normal distribution within 1e-5. Each tolerance is five standard
+        // errors: the first four powers of a standard normal variable have the variances 1, 2, 15 and 96.
         assert!(mean_of(1).abs() < 5.0 / root, "sigma {sigma}");
         assert!((mean_of(2) - 1.0).abs() < 5.0 * 2.0_f64.sqrt() / root, "sigma {sigma}");
         assert!(mean_of(3).abs() < 5.0 * 15.0_f64.sqrt() / root, "sigma {sigma}");
@@ -125,8 +126,8 @@ fn log_ratio(s: f64, k: i64) -> f64 {
 
 #[test]
 fn two_level_sum_is_gaussian_only_under_the_smoothing_condition() {
-    // With `s` as the sigma of `x1` and `x2`, let `v = s^2 / (1 + k^2)`. At `v = 2.13^2`, the deviation from the
-    // discrete Gaussian is below the resolution of f64.
+    // With `s` as the sigma of `x1` and `x2`, let `v = s^2 / (1 + k^2)`. The smoothing condition requires `v` to be
+    // large. At `v = 2.13^2`, the deviation from the discrete Gaussian is below the resolution of f64.
     for k in [2, 5, 20] {
         let root = ((1 + k * k) as f64).sqrt();
         assert!(log_ratio(2.13 * root, k) < 1e-12, "k {k}");

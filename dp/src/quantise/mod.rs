@@ -14,11 +14,11 @@
 //! of U and U - 1 with it. In distribution this is `floor(x + U')`, U' = 1 - U.
 //!
 //! U's upper 16 bits are drawn for every coordinate; its lower 36 bits are drawn once for a tile of [`TILE`]
-//! coordinates. So every U is uniform and the rounding unbiased to 2^-52, at two random bytes a coordinate. Two
-//! coordinates of a tile are dependent only through the shared bits, which move a probability by less than 2^-16: the
-//! covariance of their roundings is at most 2^-34. Privacy requires only that U does not depend on the data: the result
-//! always differs from x by less than 1, and with the same U the results for x and y differ by less than |x - y| + 1,
-//! whatever U is and even if an adversary knew U.
+//! coordinates. So every U is uniform and the rounding unbiased to 2^-52, at a cost of two random bytes per coordinate.
+//! Two coordinates of a tile are dependent only through the shared bits, which move a probability by less than 2^-16:
+//! the covariance of their roundings is at most 2^-34. Privacy requires only that U does not depend on the data: the
+//! result always differs from x by less than 1, and with the same U the results for x and y differ by less than |x -
+//! y| + 1, whatever U is and even if an adversary knew U.
 
 use aes::Aes256;
 use ctr::Ctr128BE;
@@ -151,8 +151,8 @@ fn fill_keystream(stream: &mut Ctr128BE<Aes256>, bytes: &mut [u8]) {
     stream.apply_keystream(bytes);
 }
 
-/// `ceil(x - U)`, U = `uniform` * 2^-52 (`uniform` below 2^52), x the clamped product. `bound` is an
-/// integer, so that the result cannot leave the clamp.
+/// `ceil(x - U)`, U = `uniform` * 2^-52 (`uniform` below 2^52), x the clamped product. `bound` is an integer, so that
+/// the result stays within `[-bound, bound]`.
 #[inline(always)]
 fn round_one(value: f64, scale: f64, bound: f64, uniform: u64) -> i64 {
     let scaled = scale * value;

@@ -56,6 +56,7 @@ mod tests {
             book_hash: None,
             audit_lower_bound: None,
         };
+        // The example job has a cohort of 20, at least 17 survivors and 2 colluders.
         let plain = PrivacyStatement::for_job(&example(20, 17, 2), about.clone()).unwrap();
         let text = serde_json::to_string(&plain).unwrap();
         assert!(
@@ -67,6 +68,7 @@ mod tests {
         let text = serde_json::to_string(&full).unwrap();
         let parsed: PrivacyStatement = serde_json::from_str(&text).unwrap();
         assert_eq!(parsed, full);
+        // The statement has one claim for each of four adversaries.
         for i in 0..4 {
             let mut tampered = full.clone();
             let claim = &mut tampered.claims.as_mut().unwrap().adversaries[i];

@@ -1,5 +1,6 @@
 //! The fixed texts of a privacy statement. Changing one changes the published guarantee, and verification compares them
-//! word for word. Only the results of [`part`] and [`warning`] are displayed without being stored.
+//! word for word. Only the results of [`part`] and [`warning`] are displayed without being stored. [`Wording`] selects
+//! between a text of this module and its counterpart in `legacy`.
 
 use super::{Mode, Unit, Wording, legacy};
 use crate::budget::Part;

@@ -36,6 +36,7 @@ impl Claims {
     /// Describes the accountant that computed epsilon.
     pub fn accountant_description(&self) -> String {
         match self.order {
+            // Order 0 means that epsilon was not derived from a Renyi order.
             0 => format!("{}, by the distribution of the privacy loss", self.accountant),
             order => format!("{}, Renyi order {order}", self.accountant),
         }

@@ -1,6 +1,8 @@
-//! Small dense square matrices. Every operation has a fixed order, so all parties compute the same bits.
+//! Small dense square matrices. Every function performs its floating-point operations in a fixed order, so all parties
+//! compute the same bits.
 //!
-//! Libraries choose their kernels by processor, which changes the rounding. Operands must have matching sizes.
+//! No linear algebra library is used, because such libraries choose their kernels by processor, which changes the
+//! rounding. Operands must have matching sizes.
 
 use std::ops::{Index, IndexMut};
 
@@ -92,7 +94,8 @@ impl Matrix {
         product
     }
 
-    /// Returns `self * inner * self'` for a symmetric `inner`. The result is exactly symmetric.
+    /// Returns `self * inner * self'` for a symmetric `inner`, where `'` denotes the transpose. The result is exactly
+    /// symmetric.
     pub fn sandwich(&self, inner: &Self) -> Self {
         let left = self.times(inner);
         Self::from_fn(self.size, |a, b| dot(left.row(a.max(b)), self.row(a.min(b))))
@@ -106,8 +109,8 @@ impl Matrix {
         let mut lower = Self::diagonal(self.size, 0.0);
         for row in 0..self.size {
             for column in 0..=row {
-                let explained = dot(&lower.row(row)[..column], lower.row(column));
-                let residual = self[(row, column)] - explained;
+                let partial_sum = dot(&lower.row(row)[..column], lower.row(column));
+                let residual = self[(row, column)] - partial_sum;
                 lower[(row, column)] = if column < row {
                     residual / lower[(column, column)]
                 } else if residual > 0.0 && residual > tolerance * self[(row, row)] {
@@ -136,8 +139,8 @@ impl Matrix {
 
     /// Returns the inverse of a symmetric matrix, or `None` if it is not positive definite.
     pub fn inverse(&self) -> Option<Self> {
-        let root = self.cholesky(0.0).ok()?.invert_lower();
-        Some(root.transpose().times(&root))
+        let inverse_cholesky = self.cholesky(0.0).ok()?.invert_lower();
+        Some(inverse_cholesky.transpose().times(&inverse_cholesky))
     }
 
     /// Applies a function to the eigenvalues of a symmetric matrix, which it finds by cyclic Jacobi rotations
@@ -203,6 +206,7 @@ mod tests {
         for inverse in [hilbert.inverse().unwrap(), hilbert.map_eigenvalues(|value| 1.0 / value)] {
             let error = inverse.times(&hilbert).plus(-1.0, &Matrix::diagonal(5, 1.0));
             assert!(error.squared_norm() < 1e-18, "{error:?}");
+            // The last entry of the exact inverse of the 5 x 5 Hilbert matrix is 44,100.
             assert!((inverse[(4, 4)] - 44100.0).abs() < 1e-4);
         }
     }

@@ -40,6 +40,7 @@ mod tests {
     #[test]
     fn every_ratio_has_a_finite_logarithm() {
         for (a, b) in [(0.0, 0.0), (1.0, 0.0), (-1.0, 2.0), (f64::NAN, 1.0), (f64::INFINITY, 1.0)] {
+            // The ratio is clamped, so the magnitude is at most ln(1e9), which is about 20.7.
             assert!(ln_ratio(a, b).abs() < 21.0, "{a} / {b}");
         }
     }

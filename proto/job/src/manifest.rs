@@ -249,6 +249,7 @@ mod tests {
         let manifest = job(JOB).manifest().clone();
         let is_simulated = |nonce| Manifest { nonce, ..manifest.clone() }.is_simulated();
         assert!(is_simulated(simulated_nonce(&[7; 32])));
+        // A job's name has at most 63 characters.
         let longest =
             format!("{SIMULATED_NONCE_PREFIX}{}", "0".repeat(63 - SIMULATED_NONCE_PREFIX.len()));
         for name in [SIMULATED_NONCE_PREFIX, longest.as_str()] {

@@ -1,7 +1,7 @@
 //! Snapshots of everything that the parties of a job must agree on: job hashes, round parameter hashes, planned
-//! releases and privacy costs. If a line changes, agencies with older software would disagree about that job, so put
-//! the change behind a new manifest version (`src/version/`) or undo it. The names of snapshots and the labels inside
-//! them are fixed.
+//! releases and privacy costs. If a line of a snapshot changes, agencies with older software would disagree about that
+//! job, so put the change behind a new manifest version (`src/version/`) or undo it. The names of snapshots and the
+//! labels inside them are fixed.
 //!
 //! `INSTA_UPDATE=always cargo test -p tributary-job --test unchanged` writes the lines for new sample jobs.
 
@@ -169,7 +169,8 @@ fn variants(toy: &JobSpec) -> Vec<(&'static str, JobSpec)> {
     .collect()
 }
 
-/// Appends a job's hashes and plan under each manifest version to the snapshot text.
+/// Appends a job's hashes and plan under each manifest version to the snapshot text. The n-th agency declares
+/// `n * records` records.
 fn describe(out: &mut String, name: &str, spec: &JobSpec, records: u64, versions: &[u32]) {
     for version in versions.iter().copied() {
         writeln!(out, "\n{name}, version {version}").unwrap();
@@ -182,7 +183,7 @@ fn describe(out: &mut String, name: &str, spec: &JobSpec, records: u64, versions
         };
         let (plan, state) = (job.plan(), job.initial_state().hash(&job.hash()));
         writeln!(out, "  job {}\n  first state {state}", job.hash()).unwrap();
-        let newest = versions.last() == Some(&version);
+        let is_last_version = versions.last() == Some(&version);
         // `rounds` is run-length encoded: (operation, number of consecutive rounds).
         let (mut rounds, mut seen) = (Vec::<(String, u32)>::new(), BTreeSet::new());
         for round in 0..plan.rounds {
@@ -196,14 +197,14 @@ fn describe(out: &mut String, name: &str, spec: &JobSpec, records: u64, versions
             if seen.insert(kind.clone()) {
                 let hash = plan.params_hash(operation).unwrap();
                 writeln!(out, "  {kind} {hash}").unwrap();
-                if newest {
+                if is_last_version {
                     writeln!(out, "    {}", canonical_json(&operation_json).unwrap()).unwrap();
                 }
             }
         }
         let rounds: Vec<_> = rounds.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
         writeln!(out, "  rounds: {}", rounds.join(", ")).unwrap();
-        if newest {
+        if is_last_version {
             costs(out, spec, plan);
         }
     }
@@ -334,7 +335,7 @@ fn custom_network_hashes_and_plans_are_unchanged() {
     insta::assert_snapshot!("networks", out);
 }
 
-/// Covers headroom: counts that would be clamped before version 9.
+/// Covers counts so large that manifest versions before 9 clamp them to fit a lane.
 #[test]
 fn plans_for_many_agencies_with_large_tables_are_unchanged() {
     let text = include_str!("../../../simulations/scenarios/toy-job.toml");

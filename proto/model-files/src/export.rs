@@ -399,6 +399,7 @@ mod tests {
         let shared = ModelDescription { personal, ..example() };
         let with_personal = ModelDescription { agency: Some("north".into()), ..shared.clone() };
         assert_eq!(with_personal.layout(), layout());
+        // The personalised tensor `layers.1.weight` has two parameters.
         assert_eq!(shared.layout().total(), layout().total() - 2);
         for description in [shared, with_personal] {
             let (layout, metadata) = (description.layout(), description.to_metadata().unwrap());

@@ -73,7 +73,7 @@ fn config(export: &AdapterExport<'_>, modules: &BTreeSet<&str>) -> Value {
         "bias": "none",
         "fan_in_fan_out": transposed,
         "use_rslora": false,
-        // Use full names: PEFT matches suffixes, and `output.dense` matches two modules per block.
+        // Use full module names: PEFT matches suffixes, so `output.dense` would also match `attention.output.dense`.
         "target_modules": modules,
         "inference_mode": true,
     })
@@ -173,6 +173,7 @@ mod tests {
 
         let bytes = fs::read(folder.path().join(TENSORS)).unwrap();
         let file = SafeTensors::deserialize(&bytes).unwrap();
+        // Each of the four adapted modules has two LoRA matrices.
         assert_eq!(file.len(), 8, "the classification head must not be exported");
         let shape = |name: &str| file.tensor(name).unwrap().shape().to_vec();
         let down = "base_model.model.encoder.layer.2.output.dense";
@@ -204,17 +205,17 @@ mod tests {
     fn partly_personalised_adapters_are_not_exported() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("model.safetensors");
-        let both = adapters(&[LoraTarget::Query, LoraTarget::Value], Some(1));
-        let layout = ParameterLayout::from_model(&both.model, 6, 1);
+        let two_adapters = adapters(&[LoraTarget::Query, LoraTarget::Value], Some(1));
+        let layout = ParameterLayout::from_model(&two_adapters.model, 6, 1);
         let tensors_matching = |part: &str| -> Vec<String> {
             let names = layout.tensors().iter().map(|tensor| tensor.name.clone());
             names.filter(|name| name.contains(part)).collect()
         };
         let all_personalised =
-            ModelDescription { personal: tensors_matching("lora_B"), ..both.clone() };
+            ModelDescription { personal: tensors_matching("lora_B"), ..two_adapters.clone() };
         assert_eq!(write_files(&path, &all_personalised), None);
         let one_personalised =
-            ModelDescription { personal: tensors_matching("query.lora_B"), ..both };
+            ModelDescription { personal: tensors_matching("query.lora_B"), ..two_adapters };
         let config = json_of(&write_files(&path, &one_personalised).unwrap());
         assert_eq!(config["target_modules"], json!(["encoder.layer.2.attention.self.value"]));
     }

@@ -88,6 +88,8 @@ fn mask_single(criterion: &mut Criterion) {
     group.finish();
 }
 
+/// Benchmarks splitting a secret into `n` Shamir shares (`deal`) and reconstructing it (`open`). `slots` are the points
+/// at which the polynomial is evaluated.
 fn sharing(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("shamir");
     let mut rng = ChaCha20Rng::seed_from_u64(1);

@@ -240,10 +240,10 @@ mod tests {
         assert_ne!(one[..NONCE_BYTES], other[..NONCE_BYTES]);
         let opened = SharePair::open(&key, &ctx, from, to, &other).unwrap().unwrap();
         assert_eq!(opened.escrow_share.expose(), &[2; 32]);
-        // Decrypt the shares as nodes of earlier versions do.
-        let plain = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.expose()).unwrap());
+        // Decrypt the shares with `LessSafeKey`, the key type that seals them outside FIPS mode.
+        let non_fips_key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.expose()).unwrap());
         let (nonce, sealed) = one.split_at_mut(NONCE_BYTES);
-        let opened = plain.open_in_place(read_nonce(nonce).unwrap(), aad(), sealed).unwrap();
+        let opened = non_fips_key.open_in_place(read_nonce(nonce).unwrap(), aad(), sealed).unwrap();
         assert_eq!(opened.to_vec(), [[1u8; 32], [2; 32]].concat());
     }
 

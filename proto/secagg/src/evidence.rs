@@ -1,9 +1,10 @@
 //! Proofs of protocol violations, which a third party can verify with only the roster. A proof consists of signed
 //! messages that contradict each other or a commitment.
 //!
-//! A *dealer* splits its self seed and escrow seed into Shamir shares. Its commit message has one *parcel* of encrypted
-//! shares for each *holder*, which the aggregator forwards in a *relay*. An *edge* is the secret behind two peers'
-//! pairwise mask. See "Notation" in `PROTOCOL.md`.
+//! A *dealer* splits its self seed (the seed of its own mask) and its escrow seed (which encrypts its pairwise mask
+//! secrets) into Shamir shares. Its commit message has one *parcel* of encrypted shares for each *holder*, which the
+//! aggregator forwards in a *relay*. An *edge* is the secret behind two peers' pairwise mask. See "Notation" in
+//! `PROTOCOL.md`.
 
 use crate::codec::{DecodeError, Limits, Reader, Writer};
 use crate::dealing::{escrow_share_hash, self_share_hash};
@@ -30,8 +31,8 @@ pub enum Evidence {
         /// The conflicting message.
         second: Vec<u8>,
     },
-    /// A holder revealed a share that differs from the one it accepted. Its `Ready` identifies the relay, which
-    /// contains the hash of the share.
+    /// A holder revealed a share that differs from the one it accepted. The holder's `Ready` message identifies the
+    /// relay, which contains the hash of the share.
     BadShare {
         /// The holder's `Ready`.
         ready: Vec<u8>,

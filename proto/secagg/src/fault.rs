@@ -3,8 +3,8 @@
 use crate::identity::IdentityError;
 use crate::ids::{NodeIndex, Party};
 
-/// A protocol error, with the party that is to blame. Messages contain only node indices and public numbers, never
-/// anything derived from a vector or a key.
+/// A protocol error, with the party that is to blame. Error messages contain only node indices and public numbers,
+/// never anything derived from a vector or a key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// A party broke the protocol.
@@ -32,7 +32,7 @@ pub enum Fault {
         /// Description of the mismatch.
         what: String,
     },
-    /// A message belongs to another attempt or epoch, or comes from a party that no longer participates.
+    /// A message belongs to another attempt or key epoch, or comes from a party that no longer participates.
     #[error("{who} sent a stale message: {what}")]
     Stale {
         /// The sender.

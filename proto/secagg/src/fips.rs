@@ -1,5 +1,5 @@
-//! FIPS mode, in which the cryptographic module generates the seeds, nonces and masks. The message format is the same,
-//! so FIPS nodes interoperate with all other nodes.
+//! FIPS mode, in which the cryptographic module generates the seeds, nonces and masks. The message format is the same
+//! as without FIPS mode, so FIPS nodes interoperate with all other nodes.
 
 use rand_core::{RngCore, impls};
 

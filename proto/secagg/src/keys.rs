@@ -201,8 +201,8 @@ mod tests {
         out
     }
 
-    /// RFC 5869, appendix A.1, truncated to the 32 bytes we always take; checks
-    /// that extract and expand are put together in the right order.
+    /// Checks HKDF-Extract and HKDF-Expand against the test vector of RFC 5869, appendix A.1, truncated to the key
+    /// length of 32 bytes.
     #[test]
     fn rfc5869_case_1() {
         let salt: [u8; 13] = unhex("000102030405060708090a0b0c");

@@ -93,7 +93,7 @@ impl Roster {
     }
 
     /// Hashes the job hash, the thresholds and all keys. The result is part of every epoch transcript, so parties with
-    /// different rosters or thresholds share no key.
+    /// different rosters or thresholds derive no common pairwise key.
     #[must_use]
     pub fn digest(&self) -> Digest {
         let thresholds = self.thresholds.to_bytes();
@@ -126,6 +126,7 @@ mod tests {
         let mut twice = members.clone();
         twice[0] = twice[3];
         assert!(matches!(build(twice, aggregator), Err(ParameterError::DuplicateKey { .. })));
+        // Two quorums of two among four nodes need not overlap.
         let weak = Thresholds { quorum: 2, ..thresholds };
         assert!(Roster::new(Digest::ZERO, members, aggregator, weak).is_err());
     }

@@ -29,7 +29,7 @@ pub enum ShamirError {
     /// The number of shares differs from the number of slots.
     #[error("{found} shares were given for {expected} slots")]
     ShareCount {
-        /// Slots of the interpolation.
+        /// Number of slots in the interpolation.
         expected: usize,
         /// Shares given.
         found: usize,
@@ -156,7 +156,8 @@ impl Packed {
         }
     }
 
-    /// Multiplies every element by `x`. The constant `0x1b` is the field polynomial without its `x^8` term.
+    /// Multiplies every element by the polynomial `x` (the byte 2). The constant `0x1b` is the field polynomial without
+    /// its `x^8` term.
     fn double(&mut self) {
         const LOW_BITS: u64 = 0x7f7f_7f7f_7f7f_7f7f;
         const ONES: u64 = 0x0101_0101_0101_0101;
@@ -309,11 +310,11 @@ mod tests {
     fn fewer_shares_than_the_threshold_are_uniform() {
         let all_bytes: Vec<u8> = (0..=255).collect();
         for secret in [0, 1, 0xa7] {
-            let one = histogram(secret, &[5], &all_bytes);
-            assert!(one.len() == 256 && one.values().all(|count| *count == 1));
+            let single_share_counts = histogram(secret, &[5], &all_bytes);
+            assert!(single_share_counts.len() == 256 && single_share_counts.values().all(|count| *count == 1));
         }
-        let two = histogram(0x3c, &[1, 2], &all_bytes);
-        assert!(two.len() == 65_536 && two.values().all(|count| *count == 1));
+        let share_pair_counts = histogram(0x3c, &[1, 2], &all_bytes);
+        assert!(share_pair_counts.len() == 65_536 && share_pair_counts.values().all(|count| *count == 1));
         // Negative control: the known bug of never drawing a zero coefficient
         // makes the secret's own value impossible as a share.
         let nonzero: Vec<u8> = (1..=255).collect();
@@ -324,14 +325,14 @@ mod tests {
     #[test]
     fn zero_coefficients_are_drawn() {
         let mut rng = ChaCha20Rng::seed_from_u64(1);
-        let mut constant_shares = 0;
+        let mut zero_coefficients = 0;
         for _ in 0..200 {
             let shares = deal(&[9; 32], 2, &[1, 2], &mut rng).unwrap();
-            constant_shares += shares[0].iter().filter(|byte| **byte == 9).count();
+            zero_coefficients += shares[0].iter().filter(|byte| **byte == 9).count();
         }
         // A share's byte equals the secret's byte if and only if its coefficient is zero. Each of the 6400 coefficients
         // is zero with probability 1/256, so 25 are expected.
-        assert!((5..60).contains(&constant_shares), "{constant_shares}");
+        assert!((5..60).contains(&zero_coefficients), "{zero_coefficients}");
     }
 
     #[test]

@@ -189,6 +189,7 @@ mod tests {
         let mut stream = new();
         stream.accept(0, &full).unwrap();
         assert!(stream.accept(0, &full[4..]).is_err());
+        // The last chunk must have exactly two lanes of 4 bytes each.
         assert!(stream.accept(1, &[0; 12]).is_err());
         stream.accept(1, &[0; 8]).unwrap();
         assert!(stream.accept(2, &[]).is_err());

@@ -125,6 +125,7 @@ fn sum_is_exact_with_up_to_two_dropouts_at_any_step() {
             check_next(BTreeMap::from([(NodeIndex(5), one)]), silently);
         }
         for other in DROPOUT_POINTS {
+            // This arbitrary condition makes some of the cases silent.
             let silently = one > other;
             check_next(BTreeMap::from([(NodeIndex(1), one), (NodeIndex(4), other)]), silently);
         }
@@ -166,7 +167,7 @@ fn lanes_of_every_width_add_up() {
     for (round, bits) in (0u32..).zip([1, 7, 8, 12, 15, 16, 17, 20, 25, 31, 32]) {
         let bits = LaneBits::new(bits).unwrap();
         let vectors = cluster.vectors(CHUNK_LANES + 5);
-        let view = RoundView { lane_bits: bits, ..cluster.view(round, 0, 65_541) };
+        let view = RoundView { lane_bits: bits, ..cluster.view(round, 0, CHUNK_LANES as u32 + 5) };
         let script = Script { dies_before: dropouts.clone(), ..Script::default() };
         let outcome = run(&mut cluster, &view, &vectors, script);
         let (sum, survivors) = outcome.unmasked.unwrap();
@@ -226,13 +227,13 @@ proptest! {
     #[test]
     fn any_dropouts_give_the_exact_sum_or_a_reason(
         n in 3u16..=12,
-        gamma in 0.0f64..0.25,
-        delta in 0.0f64..0.5,
+        corrupt_fraction in 0.0f64..0.25,
+        dropout_fraction in 0.0f64..0.5,
         length in 1usize..40,
         deaths in proptest::collection::vec((0u16..12, 0usize..DROPOUT_POINTS.len()), 0..4),
         silently: bool,
     ) {
-        if let Ok(thresholds) = Thresholds::complete_graph(n, gamma, delta, 2) {
+        if let Ok(thresholds) = Thresholds::complete_graph(n, corrupt_fraction, dropout_fraction, 2) {
             let mut cluster = Cluster::from_thresholds(thresholds);
             let dies = deaths
                 .into_iter()

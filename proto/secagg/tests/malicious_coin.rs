@@ -162,8 +162,8 @@ fn aggregator_rejects_early_invalid_or_copied_coins() {
 
 type Log = Vec<ServerOutput>;
 
-/// Runs an epoch setup in which `silent` selects, per restart, the nodes that do not reveal their coin. Returns the
-/// epoch's members (`None` if setup aborted), each node's final state and the aggregator's outputs.
+/// Runs an epoch setup in which a node does not reveal its coin if `silent(node, restart)` is true. Returns the epoch's
+/// members (`None` if setup aborted), each node's final state and the aggregator's outputs.
 fn run_with_withheld_coins(
     silent: &dyn Fn(u16, u8) -> bool,
 ) -> (Option<NodeSet>, BTreeMap<NodeIndex, EpochSetupState>, Log) {
@@ -190,6 +190,7 @@ fn evicted(log: &[ServerOutput]) -> Vec<(u16, &str)> {
         .collect()
 }
 
+/// Returns the restart number and the excluded nodes of each `EpochStart` that was sent to node 0.
 fn restarts(log: &[ServerOutput]) -> Vec<(u8, NodeSet)> {
     common::sends(log.to_vec())
         .into_iter()
@@ -267,7 +268,7 @@ fn hello_from_an_excluded_node_is_stale() {
     setup.resign_hello(&mut hello);
     let fault = setup.server.handle(NodeIndex(15), hello.into()).unwrap_err();
     assert!(matches!(&fault, Fault::Stale { what, .. } if what.contains("left out")), "{fault}");
-    // A hello from before the restart is invalid after it.
+    // A hello from before the restart is stale too.
     let old = setup.hellos[0].clone();
     let fault = setup.server.handle(NodeIndex(0), old.into()).unwrap_err();
     assert!(matches!(fault, Fault::Stale { .. }), "{fault}");

@@ -2,8 +2,9 @@
 //! nodes, and a node that cheats many peers is evicted alone.
 //!
 //! A *dealer* sends each *holder* a *parcel* with encrypted Shamir shares of the dealer's seeds, the shares' *slot*
-//! (x-coordinate), and the *edge tag*, a hash of the pair's mask secret. The cheating node, `CHEATER`, is node 2. The
-//! last argument of `assert_cheater_evicted` is whether the cheating node's vector is still in the sum.
+//! (x-coordinate), and the *edge tag*, a hash of the pair's mask secret. The cheating node, `CHEATER`, is node 2, so
+//! with six nodes its `commit.entries` are for the nodes 0, 1, 3, 4 and 5, in that order. The last argument of
+//! `assert_cheater_evicted` is whether the cheating node's vector is still in the sum.
 
 #![allow(
     clippy::unwrap_used,

@@ -169,7 +169,7 @@ fn repeated_upload_turn_sends_identical_bytes() {
     node.handle(turn(0)).unwrap();
     let frames = |outputs| only_upload(outputs).map(|m| m.encode()).collect::<Vec<_>>();
     let first = frames(node.release_upload().unwrap());
-    assert_eq!(first.len(), 2);
+    assert_eq!(first.len(), 2, "an upload consists of one chunk and the closing MaskedDone");
     for _ in 0..2 {
         assert_eq!(frames(node.handle(turn(0)).unwrap()), first);
     }
@@ -253,7 +253,7 @@ fn late_upload_turns_and_sum_chunks_are_ignored() {
     assert_blames(node.handle(chunk.into()), Party::Aggregator, expected_text);
 }
 
-// Misuse by the node's caller, and finished state machines.
+// Out-of-order calls by the node's caller, and messages of the wrong context or phase.
 
 #[test]
 fn out_of_order_calls_are_reported_as_misuse() {
@@ -269,7 +269,7 @@ fn out_of_order_calls_are_reported_as_misuse() {
     assert!(matches!(node.acknowledge_result(Digest::ZERO).unwrap_err(), Fault::Misuse { .. }));
 }
 
-/// No vector is sent before the budget charge, however often the aggregator requests it.
+/// An upload turn makes the state machine request the budget charge, and sends no part of the vector.
 #[test]
 fn no_vector_is_sent_before_the_budget_charge() {
     let mut cluster = cluster();

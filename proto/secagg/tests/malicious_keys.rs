@@ -103,7 +103,7 @@ fn false_confirmation_report_evicts_at_most_one_honest_node() {
     assert_eq!(evicted.len(), 1, "only the node that accuses all others is evicted: {evicted:?}");
 }
 
-/// The aggregator rejects a hello message with an invalid key, and the epoch is set up without its sender.
+/// The aggregator rejects a hello message with an invalid key, and the epoch is set up without the message's sender.
 #[test]
 fn bad_keys_are_refused_at_the_hello_and_the_others_go_on() {
     let setup = Setup::new(Thresholds::complete_graph(8, 0.1, 0.4, 5).unwrap());
@@ -124,7 +124,7 @@ fn bad_keys_are_refused_at_the_hello_and_the_others_go_on() {
 #[test]
 fn the_aggregator_refuses_bad_hellos_and_goes_on() {
     let mut setup = Setup::new(four_node_thresholds());
-    let one = Party::Node(NodeIndex(1));
+    let node_1 = Party::Node(NodeIndex(1));
     let resigned = |setup: &Setup, node: usize, change: fn(&mut EpochHello)| {
         let mut hello = setup.hellos[node].clone();
         change(&mut hello);
@@ -133,22 +133,22 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
     };
     let mut forged = setup.hellos[1].clone();
     forged.entry.coin.0[3] ^= 1;
-    assert_blames(setup.server.handle(NodeIndex(1), forged.clone().into()), one, "bad signature");
+    assert_blames(setup.server.handle(NodeIndex(1), forged.clone().into()), node_1, "bad signature");
     let foreign = setup.hellos[2].clone();
-    assert_blames(setup.server.handle(NodeIndex(1), foreign.into()), one, "another node's name");
+    assert_blames(setup.server.handle(NodeIndex(1), foreign.into()), node_1, "another node's name");
     let result = setup.server.handle(NodeIndex(7), forged.into());
     assert!(matches!(result, Err(Fault::Misuse { .. })));
     let other = resigned(&setup, 1, |hello| hello.keys.x25519[0] ^= 1);
     assert_blames(
         setup.server.handle(NodeIndex(1), other.into()),
-        one,
+        node_1,
         "epoch keys that differ from those it signed",
     );
     let small_order_key =
         resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.x25519 = [0; 32]));
-    assert_blames(setup.server.handle(NodeIndex(1), small_order_key.into()), one, "of small order");
-    let bad = resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.kem_key.fill(0xff)));
-    assert_blames(setup.server.handle(NodeIndex(1), bad.into()), one, "FIPS 203");
+    assert_blames(setup.server.handle(NodeIndex(1), small_order_key.into()), node_1, "of small order");
+    let invalid_kem_key = resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.kem_key.fill(0xff)));
+    assert_blames(setup.server.handle(NodeIndex(1), invalid_kem_key.into()), node_1, "FIPS 203");
     let stale = resigned(&setup, 1, |hello| hello.context.0[0] ^= 1);
     let result = setup.server.handle(NodeIndex(1), stale.into());
     assert!(matches!(result, Err(Fault::Stale { .. })));
@@ -161,17 +161,17 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
     let second = resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.x25519[0] ^= 1));
     assert_blames(
         setup.server.handle(NodeIndex(1), second.into()),
-        one,
+        node_1,
         "two different epoch keys",
     );
     let second = resigned(&setup, 1, |hello| hello.entry.coin.0[0] ^= 1);
     assert_blames(
         setup.server.handle(NodeIndex(1), second.into()),
-        one,
+        node_1,
         "two different epoch keys",
     );
     // A hello that copies another node's X25519 or ML-KEM public key is rejected.
-    let zero = Party::Node(NodeIndex(0));
+    let node_0 = Party::Node(NodeIndex(0));
     let key_copiers: [fn(&mut PublicKeys, &PublicKeys); 2] = [
         |keys, other| keys.x25519 = other.x25519,
         |keys, other| keys.kem_key = other.kem_key.clone(),
@@ -181,7 +181,7 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
         with_keys(&mut copied, |keys| copy(keys, &honest.keys));
         setup.resign_hello(&mut copied);
         let expected_text = "offered the epoch keys of another node";
-        assert_blames(setup.server.handle(NodeIndex(0), copied.into()), zero, expected_text);
+        assert_blames(setup.server.handle(NodeIndex(0), copied.into()), node_0, expected_text);
     }
     assert_eq!(setup.server.waiting_for(), NodeSet::from_nodes(4, [0, 2, 3].map(NodeIndex)));
 }
@@ -304,7 +304,7 @@ fn epoch_deadline_drops_silent_nodes_or_aborts() {
     let Some(ServerOutput::Aborted(abort)) = out.last() else { panic!("expected an abort") };
     assert_eq!((abort.reason, abort.have, abort.need), (AbortReason::TooFewInEpoch, 1, 3));
 
-    // One node does not send `EpochDone`. It is notified, and the epoch completes without it.
+    // One node does not send `EpochDone`. That node receives an abort, and the epoch completes without it.
     let mut setup = Setup::new(four_node_thresholds());
     for (node, (state, kems)) in (0u16..).zip(setup.kems()) {
         let (_, done) = state.on_kems(&kems).unwrap();

@@ -40,10 +40,11 @@ fn node_rejects_a_sum_that_contradicts_its_root() {
     assert_refused(&outcome, "ended its vector after 0 of 1 chunks");
     let outcome = attack(Kind::SumChunk, |_, message| {
         let ServerMessage::SumChunk(chunk) = &message else { unreachable!() };
-        let mut more = chunk.clone();
-        more.index = 1;
-        vec![message.clone(), more.into()]
+        let mut surplus_chunk = chunk.clone();
+        surplus_chunk.index = 1;
+        vec![message.clone(), surplus_chunk.into()]
     });
+    // `attack` uses vectors of six lanes, which fit into one chunk.
     assert_refused(&outcome, "more than the 6 lanes");
 }
 
@@ -178,6 +179,7 @@ fn early_certificate_is_checked_against_the_nodes_state() {
     let ServerMessage::RoundResult(result) = message else { unreachable!() };
     let (sum, survivors) = outcome.unmasked.clone().unwrap();
     let state = state_of(&sum);
+    // Both nodes receive the certificate early. `slow` then computes the certified state, and `wrong` a different one.
     let (slow, wrong) = (VICTIM, NodeIndex(1));
     let mut signatures = Vec::new();
     for (node, machine) in &mut outcome.nodes {

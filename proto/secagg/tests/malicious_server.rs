@@ -1,6 +1,7 @@
 //! Tests a malicious aggregator at the start of an attempt, and when it relays the *parcels* of secret shares from
 //! their senders (*dealers*). The nodes reject every attack and identify the offender before any privacy budget is
-//! charged.
+//! charged. `VICTIM` is node 0. `cluster()` has five nodes and tolerates one corrupt node; its quorum, Shamir threshold
+//! and `u_min` are all 4.
 
 #![allow(
     clippy::unwrap_used,
@@ -281,8 +282,8 @@ fn node_rejects_shares_replayed_from_an_earlier_attempt() {
     assert_refused(&run(&mut cluster, &view, &vectors, script), "for another context");
 }
 
-/// Every node signs the context, but exactly a quorum of the signatures is relayed. A longer certificate is rejected
-/// even if it is valid.
+/// Every node signs the context, but exactly a quorum of the signatures is relayed. A certificate with more signatures
+/// is rejected even if all of them are valid.
 #[test]
 fn context_certificate_with_surplus_signers_is_rejected() {
     let mut cluster = cluster();

@@ -166,7 +166,7 @@ fn roster_rejects_a_lowered_sparse_shamir_threshold() {
 // ---- malicious nodes
 
 /// Runs a round in which `change` alters node 2's messages of the given `kind`. `change` also receives that node's
-/// peers.
+/// peers. Each node in `dies_before` drops out before it sends a message of the listed kind.
 fn cheat(
     tap: &Tap,
     cluster: &mut Cluster,
@@ -210,11 +210,13 @@ fn an_inconsistent_dealing_is_proved_without_the_coin() {
     assert!(what.contains("shared a self seed that contradicts"), "{what}");
 }
 
-/// No subset of honest holders' shares, in either order, convicts an honest dealer.
+/// No run of eight (`shamir_t`) consecutive honest holders' shares, forwards or backwards, is accepted as evidence
+/// against an honest dealer.
 #[test]
 fn no_subset_of_holders_convicts_an_honest_dealer() {
     let mut cluster = cluster();
     let tap = Tap::default();
+    // Node 5 drops out, so it sends no shares for unmasking. No message is altered.
     let dies = BTreeMap::from([(NodeIndex(5), Kind::MaskedDone)]);
     let outcome = cheat(&tap, &mut cluster, dies, Kind::Ready, |_, message| message);
     assert!(outcome.certified.is_some() && outcome.evicted.is_empty());

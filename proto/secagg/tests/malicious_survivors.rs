@@ -1,6 +1,6 @@
 //! Tests a malicious aggregator after the upload. It tries to unmask a second sum in the same attempt, to unmask a sum
 //! over too few nodes, and to forge the quorum on the survivor manifest. A *tag* is a pairwise MAC that accompanies a
-//! signature on the manifest.
+//! signature on the manifest. `VICTIM` is node 0. `cluster()` has five nodes, and its quorum and `u_min` are both 4.
 
 #![allow(
     clippy::unwrap_used,
@@ -124,7 +124,7 @@ fn node_without_a_manifest_reveals_no_shares() {
     let view = cluster.view(0, 0, 3);
     let tap = Tap::default();
     let server = |node, message: ServerMessage| {
-        let later = matches!(
+        let is_sent_after_upload = matches!(
             message.kind(),
             Kind::SurvivorManifest
                 | Kind::SurvivorQc
@@ -133,7 +133,7 @@ fn node_without_a_manifest_reveals_no_shares() {
                 | Kind::ResultQc
                 | Kind::Abort
         );
-        if node == VICTIM && later { Vec::new() } else { vec![message] }
+        if node == VICTIM && is_sent_after_upload { Vec::new() } else { vec![message] }
     };
     let outcome = run(
         &mut cluster,
@@ -219,8 +219,8 @@ fn node_rejects_a_quorum_with_forged_signatures() {
     );
 }
 
-/// A node verifies signatures only until it has a quorum. A forged signature after that point has no effect, and one
-/// before it is detected.
+/// A node verifies signatures only until it has a quorum. The forged fifth signature therefore has no effect, unless an
+/// invalid tag excludes an earlier signer. The victim gets no tag from itself, so `tags[0]` is that of node 1.
 #[test]
 fn forged_signature_beyond_the_quorum_is_ignored() {
     let outcome = with_quorum(|quorum| quorum.signatures[4].1[0] ^= 1);

@@ -1,7 +1,7 @@
 //! Malicious uploads: too short, too long, endless, out of order, out of turn, or masked for the wrong node set. The
 //! sender is evicted, its vector is excluded, and the other nodes complete the round. The last argument of
-//! `assert_cheater_evicted` states whether the vector is in the sum. It stays there only if the sender cheated after a
-//! complete upload.
+//! `assert_cheater_evicted` states whether the vector is in the sum. The vector stays in the sum only if the sender
+//! cheated after a complete upload.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests may panic")]
 
@@ -17,7 +17,8 @@ use common::{Cluster, Outcome, Script, plain_sum, run};
 use tributary_secagg::messages::{Kind, MaskedChunk, MaskedDone, SignedMessage as _};
 use tributary_secagg::{Digest, LaneBits, NodeIndex, NodeMessage, NodeSet, RoundView, hash};
 
-/// Runs a round in which `change` alters the second chunk of the cheating node's upload.
+/// Runs a round in which `change` alters the second chunk of the cheating node's upload. The vector has 65,540 lanes: a
+/// full chunk of 65,536, and a second chunk of 4.
 fn run_with_altered_second_chunk(change: fn(MaskedChunk) -> Vec<MaskedChunk>) -> Round {
     cheat(Kind::MaskedChunk, move |_, message| match message {
         NodeMessage::MaskedChunk(chunk) if chunk.index == 1 => {

@@ -24,8 +24,8 @@ use tributary_secagg::{
     ServerEpoch, ServerMessage, ServerOutput, ServerPhase, ServerRound,
 };
 
-/// Returns five of node 0's twelve neighbours, and the remaining nodes. Seven of the remaining nodes hold node 0's
-/// shares, but reconstruction needs eight.
+/// Returns five of the twelve neighbours of `VICTIM` (node 0), and the remaining nodes. Seven of the remaining nodes
+/// hold node 0's shares, but reconstruction needs eight.
 fn five_missing(cluster: &Cluster) -> (NodeSet, NodeSet) {
     let peers = cluster.epochs[0].graph().peers(VICTIM);
     let missing = NodeSet::from_nodes(16, peers.iter().take(5));
@@ -88,8 +88,8 @@ fn a_survivor_with_too_few_holders_ends_the_upload() {
     assert!(remaining.iter().all(|node| phase_of(&node) == tributary_secagg::NodePhase::Aborted));
 }
 
-/// Five neighbours of a node send no encapsulations. The node is excluded from the epoch, as is every node that then
-/// has too few peers.
+/// Five neighbours of a node send no key encapsulations (`EpochKem`). The node is excluded from the epoch, as is every
+/// node that then has too few peers.
 #[test]
 fn epoch_excludes_nodes_with_too_few_peers() {
     let cluster = Cluster::from_thresholds(ring_thresholds());
@@ -108,6 +108,7 @@ fn epoch_excludes_nodes_with_too_few_peers() {
         ServerOutput::Send(_, ServerMessage::EpochPeers(peers)) => Some(peers.coins.clone()),
         _ => None,
     });
+    // The graph's seed is derived from the nodes' coins (random values) and the roll (the hash of all signed hellos).
     let roll = log.iter().find_map(|output| match output {
         ServerOutput::SendAll(_, ServerMessage::EpochHellos(list)) => {
             Some(list.roll(&cluster.roster))
@@ -126,6 +127,7 @@ fn epoch_excludes_nodes_with_too_few_peers() {
         ServerOutput::Aborted(abort) => Some(abort),
         _ => None,
     });
+    // The graph is random, so fewer than `u_min` = 9 nodes may remain. The epoch must then abort.
     if expected.len() < 9 {
         let abort = aborted.unwrap();
         assert_eq!(abort.reason, AbortReason::TooFewInEpoch);
@@ -238,6 +240,7 @@ fn only_nodes_with_an_upload_turn_block_the_phase() {
     assert_eq!(server.blocking_nodes(), set_of_six(&[1, 2]));
     server.drop_node(NodeIndex(1));
     assert_eq!(server.blocking_nodes(), set_of_six(&[2, 3]));
+    // Allow a third concurrent upload.
     server.widen_uploads();
     assert_eq!(server.blocking_nodes(), set_of_six(&[2, 3, 4]));
 }

@@ -61,9 +61,10 @@ fn collect(
 
 #[test]
 fn five_nodes_complete_a_round_with_one_dropout() {
-    // Before the first round, the nodes have agreed on pairwise keys (a key epoch). One of the five nodes may be
-    // corrupt. A quorum is therefore four signatures, four shares reconstruct a seed, and a sum needs at least four
-    // survivors. R0 to R6 below are the steps of `PROTOCOL.md`.
+    // Before the first round, the nodes have agreed on pairwise keys (a key epoch). A fraction of 0.2 of the five
+    // nodes, that is one node, may be corrupt, and the same fraction may drop out. A quorum is therefore four
+    // signatures, four shares reconstruct a seed, and a sum needs at least four survivors. R0 to R6 below are the steps
+    // of `PROTOCOL.md`.
     let mut cluster = Cluster::new(5, 0.2, 0.2, 4);
     let t = cluster.roster.thresholds;
     assert_eq!((t.n, t.corrupt, t.quorum, t.shamir_t, t.u_min), (5, 1, 4, 4, 4));

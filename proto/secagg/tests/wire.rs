@@ -90,9 +90,9 @@ fn assert_corruption_is_handled(
     let mut longer = bytes.to_vec();
     longer.push(0);
     assert_eq!(decode(&longer), Err(DecodeError::Trailing(1)));
-    let mut foreign = bytes.to_vec();
-    foreign[0] ^= 1;
-    assert!(matches!(decode(&foreign), Err(DecodeError::Version { expected, .. })
+    let mut wrong_version = bytes.to_vec();
+    wrong_version[0] ^= 1;
+    assert!(matches!(decode(&wrong_version), Err(DecodeError::Version { expected, .. })
         if expected == PROTOCOL_VERSION));
     for position in (2..bytes.len()).step_by(1 + bytes.len() / 500) {
         let mut changed = bytes.to_vec();
@@ -156,6 +156,7 @@ fn only_lane_widths_of_1_to_32_bits_decode() {
     let mut bytes = server_message(Kind::RoundStart).encode();
     // The lane width follows the epoch, round, attempt, operation and vector length.
     let at = HEADER_BYTES + 4 + 4 + 2 + 1 + 4;
+    // The sample message has lanes of 26 bits.
     assert_eq!(bytes[at], 26);
     for bits in 0..=u8::MAX {
         bytes[at] = bits;
@@ -195,6 +196,7 @@ fn unknown_abort_reasons_are_rejected() {
     for reason in 0..=u8::MAX {
         bytes[HEADER_BYTES] = reason;
         let found = ServerMessage::decode(&bytes, &limits());
+        // The defined abort reasons have the codes 1 to 14.
         assert_eq!(found.is_ok(), (1..=14).contains(&reason), "{reason}");
     }
 }
@@ -237,21 +239,22 @@ fn node_indices_outside_the_roster_are_rejected() {
 
 #[test]
 fn node_sets_with_a_wrong_size_or_padding_bits_are_rejected() {
-    // `at` is the byte offset of the node set in each frame.
+    // `at` is the byte offset of the node set in each frame. A node set is encoded as the roster size (2 bytes, here
+    // 5), followed by one bit per node.
     for (kind, at) in [(Kind::Complaint, HEADER_BYTES), (Kind::EpochDone, HEADER_BYTES + 32)] {
         let good = node_message(kind).encode();
-        let mut other = good.clone();
-        other[at] = 6;
+        let mut wrong_size = good.clone();
+        wrong_size[at] = 6;
         let expected_text = "a node set has the wrong roster size";
         assert_eq!(
-            NodeMessage::decode(&other, &limits()),
+            NodeMessage::decode(&wrong_size, &limits()),
             Err(DecodeError::Malformed(expected_text))
         );
-        let mut bits = good;
-        bits[at + 2] |= 1 << 5;
+        let mut with_padding_bit = good;
+        with_padding_bit[at + 2] |= 1 << 5;
         let expected_text = "a node set has bits outside the roster";
         assert_eq!(
-            NodeMessage::decode(&bits, &limits()),
+            NodeMessage::decode(&with_padding_bit, &limits()),
             Err(DecodeError::Malformed(expected_text))
         );
     }
@@ -316,6 +319,7 @@ proptest! {
     fn decoders_survive_random_bytes(mut bytes in proptest::collection::vec(any::<u8>(), 0..600), kind: u8) {
         if bytes.len() > 2 {
             bytes[..2].copy_from_slice(&PROTOCOL_VERSION.to_le_bytes());
+            // All message kinds are below 0x50, so this makes a valid kind more likely.
             bytes[2] = kind % 0x50;
         }
         if let Ok(message) = NodeMessage::decode(&bytes, &limits()) {
@@ -330,6 +334,8 @@ proptest! {
     fn decoders_survive_spliced_frames(which in 0usize..27, at in 0usize..4000, patch in proptest::collection::vec(any::<u8>(), 1..12)) {
         let mut frames: Vec<Vec<u8>> = node_messages().iter().map(NodeMessage::encode).collect();
         frames.extend(server_messages().iter().map(ServerMessage::encode));
+        // `which` selects one of the 27 sample frames. The patch spares the first 2 bytes, which hold the protocol
+        // version.
         let mut bytes = frames.swap_remove(which);
         let at = 2 + at % (bytes.len() - 2);
         let end = (at + patch.len()).min(bytes.len());

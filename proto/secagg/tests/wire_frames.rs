@@ -20,10 +20,10 @@ use tributary_secagg::{
     hash,
 };
 
-/// Nodes on the roster.
+/// Number of nodes on the roster.
 pub const MEMBERS: u16 = 5;
 
-/// Fixed bytes that differ from field to field.
+/// Returns fixed bytes derived from `name`, an arbitrary label that gives each field a different value.
 fn fill<const N: usize>(name: &str) -> [u8; N] {
     let seed = hash(name, &[]).0;
     core::array::from_fn(|i| seed[i % 32] ^ (i / 32) as u8)

@@ -48,7 +48,7 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
         "/tributary.v1.Control/ListAgencies",
         &[Person(Operator), Person(Researcher), Person(Auditor)],
     ),
-    // The service refuses to issue operator tokens remotely.
+    // The service refuses to issue an enrolment token for the operator role through this call.
     ("/tributary.v1.Control/IssueToken", &[Person(Operator)]),
     ("/tributary.v1.Control/Revoke", &[Person(Operator)]),
     ("/tributary.v1.Control/FetchModel", &[Person(Operator), Person(Researcher)]),

@@ -139,7 +139,8 @@ async fn error_lists_all_addresses_unless_one_failure_is_permanent() {
         "{text}"
     );
     assert!(text.contains(&format!("{closed_port}: connection refused")), "{text}");
-    // An address of another federation's server does not prevent connecting to the right one.
+    // Reaching another federation's server is a permanent failure, so the error names only that address. It does not
+    // prevent connecting if the right server's address is listed too.
     let (other, north) = (TestServer::start().await, server.agency_credentials("north"));
     let options = ClientOptions::default();
     let endpoint = format!("https://{closed_port},{}", other.endpoint);
@@ -151,9 +152,9 @@ async fn error_lists_all_addresses_unless_one_failure_is_permanent() {
 #[tokio::test]
 async fn reconnect_prefers_another_address_after_a_freeze() {
     let server = TestServer::start().await;
-    let ((first, one), (second, other)) =
+    let ((first, first_address), (second, second_address)) =
         (Forwarder::start(&server).await, Forwarder::start(&server).await);
-    let (endpoint, options) = (format!("https://{one},https://{other}"), options());
+    let (endpoint, options) = (format!("https://{first_address},https://{second_address}"), options());
     second.frozen.store(usize::MAX, SeqCst);
     let (_to_server, mut from_server) = session(&server, &endpoint, &options).await;
     assert!(

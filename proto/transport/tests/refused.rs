@@ -73,6 +73,7 @@ async fn server_certificate_from_an_unknown_ca_is_rejected() {
 #[tokio::test]
 async fn expired_client_certificate_is_reported() {
     let test_server = TestServer::start().await;
+    // Test certificates are valid for one hour, so one that was issued two hours ago has expired.
     let expired = node_credentials(&test_server.ca, "north", SystemTime::now() - 2 * HOUR);
     let not_after = Some(expired.not_after().unwrap());
     let error = test_server.connection_error(&expired).await;
@@ -92,6 +93,7 @@ async fn expired_server_certificate_is_reported() {
         panic!("{error:?}");
     };
     assert_eq!(*endpoint, test_server.address());
+    // The certificate was valid for one hour, so it expired about an hour ago.
     let time_since_expiry = SystemTime::now().duration_since(*not_after).unwrap();
     assert!(
         (HOUR - Duration::from_secs(5)..HOUR + Duration::from_secs(60))

@@ -161,7 +161,8 @@ async fn anonymous_connections_are_limited_in_number_and_lifetime() {
     let limit_error = open().await.unwrap_err();
     assert_eq!(limit_error, TransportError::Closed { endpoint: test_server.address() });
     assert!(limit_error.is_transient());
-    // Agencies can still connect. Another anonymous client can connect once the first one's lifetime has ended.
+    // Agencies can still connect. Another anonymous client can connect once the first anonymous connection has reached
+    // `anonymous_lifetime`.
     let mut agency = Session::open(test_server.connect("north").await).await.unwrap();
     let reconnect = async {
         while open().await.is_err() {

@@ -14,6 +14,7 @@ fn generated_code_is_current() {
     for crate_dir in ["wire", "transport"] {
         let file = root.join("..").join(crate_dir).join("src/gen/tributary.v1.rs");
         let text = fs::read_to_string(file).unwrap();
+        // The first line of a generated file holds the SHA-256 of the schema followed by the rest of that file.
         let (first, code) = text.split_once('\n').unwrap();
         let mut hash = Context::new(&SHA256);
         hash.update(&schema);

@@ -186,6 +186,7 @@ fn to_node() -> impl Strategy<Value = ToNode> {
     let offer =
         (some_bytes(), vec(any::<u8>(), 64), proptest::option::of(start), optional_requester)
             .prop_map(|(manifest, signature, start, requester)| JobOffer {
+                // Derive an arbitrary optional rank from the manifest's first byte, which is random.
                 rank: manifest
                     .first()
                     .filter(|byte| **byte > 99)
@@ -483,11 +484,11 @@ fn file_chunks_reject_path_traversal() {
 #[test]
 fn submission_carries_the_job_with_and_without_defaults() {
     let request = |toml_without_defaults: &str| v1::SubmitJobRequest {
-        job_toml: "settled".into(),
+        job_toml: "with defaults".into(),
         from_job: String::new(),
         open_job_toml: toml_without_defaults.into(),
     };
-    for (toml_without_defaults, expected) in [("", None), ("open", Some("open"))] {
+    for (toml_without_defaults, expected) in [("", None), ("without defaults", Some("without defaults"))] {
         let parsed = control::SubmitJob::try_from(request(toml_without_defaults)).unwrap();
         assert_eq!(parsed.open_job_toml.as_deref(), expected);
         assert_eq!(v1::SubmitJobRequest::from(parsed), request(toml_without_defaults));

@@ -67,7 +67,8 @@ pub struct Effort {
     pub rounding: u64,
     /// Minimum number of releases in the sampling check.
     pub sampling: u64,
-    /// Canaries of the one-run audit.
+    /// Number of canaries in the one-run audit, which bounds epsilon by guessing which canaries were included in a
+    /// single run.
     pub canaries: usize,
 }
 

@@ -16,7 +16,8 @@ pub struct CorrelationSums {
 /// Running sums over releases.
 #[derive(Debug, Clone, Default)]
 pub struct Moments {
-    /// Releases buffered until there are four.
+    /// Releases that are not yet accumulated. They are processed four at a time, which gives two differences that share
+    /// no release.
     buffered: Vec<Vec<i64>>,
     sum_of_squares: f64,
     differences: u64,
@@ -73,6 +74,7 @@ impl Moments {
     #[must_use]
     pub fn variance(&self) -> (f64, f64) {
         let degrees_of_freedom = self.differences as f64;
+        // A difference of two releases has twice the variance of one release.
         (self.sum_of_squares / (2.0 * degrees_of_freedom), degrees_of_freedom)
     }
 
@@ -103,6 +105,7 @@ mod tests {
             (Moments::default(), Moments::default(), Moments::default());
         let mut last = Vec::new();
         for round in 0..800 {
+            // `7 * j` is an arbitrary true sum of coordinate `j`, which must cancel in the differences.
             let noise: Vec<i64> = (0..40).map(|j| 7 * j + sampler.sample(&mut rng)).collect();
             independent.add(&noise);
             if round % 2 == 0 {
@@ -112,7 +115,9 @@ mod tests {
             same_across_coordinates.add(&[noise[0]; 40]);
         }
         let (variance, degrees_of_freedom) = independent.variance();
+        // The 800 releases give 400 differences for each of the 40 coordinates.
         assert_eq!(degrees_of_freedom, 16_000.0);
+        // The true variance is 50^2, and the tolerance is five standard errors.
         assert!(
             (variance / 2500.0 - 1.0).abs() < 5.0 * (2.0 / degrees_of_freedom).sqrt(),
             "{variance}"

@@ -132,8 +132,8 @@ impl MutantPipeline {
         let lanes = self.pipeline.vector(&noiseless_call, trainer)?;
         let Some(sampler) = call.noise else { return Ok(lanes) };
         let mut values = operation.from_lanes(&lanes);
-        // Derive a separate key by an arbitrary offset, because the key of `vector_seed` was already used to sample the
-        // batch.
+        // Derive a separate key for the noise by adding an arbitrary offset to `neighbour`, because the key of
+        // `vector_seed` was already used to sample the batch.
         let mut rng = SecretRng::danger_deterministic(
             Seed { neighbour: noise_seed.neighbour + 77, ..noise_seed }.key(),
         );
@@ -157,6 +157,7 @@ impl MutantPipeline {
         };
         // The arbitrary offset gives this draw its own key.
         let key = Seed { neighbour: call.seed.neighbour + 55, ..call.seed }.key();
+        // The top 53 bits, which an `f64` holds exactly, give a uniform draw from [0, 1).
         let draw = SecretRng::danger_deterministic(key).next_u64() >> 11;
         let draw = draw as f64 / (1_u64 << 53) as f64;
         let unrotated_plan = OperationPlan { rotation_key: None, ..call.operation.clone() };
@@ -256,8 +257,8 @@ impl Mechanism for MutantPipeline {
             | Mutant::PartsMixed => self.pipeline.vector(call, trainer),
             Mutant::RoundingUncounted => {
                 let scaled_clip_norm = scale * call.operation.clip_norm();
-                let planned = call.operation.release().map_or(scaled_clip_norm, |r| r.sensitivity);
-                self.with_sigma(call, trainer, scaled_clip_norm / planned)
+                let planned_sensitivity = call.operation.release().map_or(scaled_clip_norm, |r| r.sensitivity);
+                self.with_sigma(call, trainer, scaled_clip_norm / planned_sensitivity)
             }
         }
     }

@@ -31,7 +31,7 @@ pub struct Score {
 ///
 /// Steinke, Nasr, Jagielski, "Privacy auditing with one (1) training run" (2023), theorem 5.2: the probability of at
 /// least `v` correct guesses is at most `P(W >= v) + 2 m delta max_i P(v - i <= W < v) / i`, where `W` is binomial with
-/// success probability `e^eps / (1 + e^eps)`.
+/// `guesses` trials and success probability `e^eps / (1 + e^eps)`.
 #[must_use]
 pub fn epsilon_lower_bound(score: Score, delta: f64, significance: f64) -> f64 {
     largest_refuted(MAX_EPSILON, |epsilon| tail_probability(score, epsilon, delta) < significance)
@@ -50,6 +50,7 @@ pub fn gaussian_lower_bound(score: Score, significance: f64) -> f64 {
 /// [`gaussian_lower_bound`] as epsilon at `delta`.
 #[must_use]
 pub fn gaussian_epsilon_lower_bound(score: Score, delta: f64, significance: f64) -> f64 {
+    // The second argument is the sampling rate: 1 means no subsampling.
     gaussian_epsilon(gaussian_lower_bound(score, significance), 1.0, delta)
 }
 

@@ -65,8 +65,8 @@ impl Runner<'_> {
         let rounds_needed = (MIN_CANARY_INCLUSIONS / (q * nodes as f64)).ceil() as u64;
         let rounds = rounds_needed.max(self.effort.sampling).min(MAX_ROUNDS);
 
-        let mut sizes = vec![0_u64; background + 1];
-        let (mut unexplained, mut included) = (0_u64, 0_u64);
+        let mut batch_size_counts = vec![0_u64; background + 1];
+        let (mut undecodable_samples, mut canary_inclusions) = (0_u64, 0_u64);
         let (mut across_records, mut across_nodes, mut across_rounds) =
             (CorrelationSums::default(), CorrelationSums::default(), CorrelationSums::default());
         let mut previous_round = [SampledUnits::default(); NODES];
@@ -81,14 +81,14 @@ impl Runner<'_> {
             let mut current_round = [SampledUnits::default(); NODES];
             for node in 0..nodes {
                 let Some(sampled) = decode_sample(&release, &record_shifts, node) else {
-                    unexplained += 1;
+                    undecodable_samples += 1;
                     continue;
                 };
-                match sizes.get_mut(sampled.background as usize) {
+                match batch_size_counts.get_mut(sampled.background as usize) {
                     Some(count) => *count += 1,
-                    None => unexplained += 1,
+                    None => undecodable_samples += 1,
                 }
-                included += u64::from(sampled.canary);
+                canary_inclusions += u64::from(sampled.canary);
                 let (size, canary) = (sampled.background as f64 - mean, centred(sampled.canary, q));
                 across_records.add(canary, size);
                 if round > 0 {
@@ -107,15 +107,15 @@ impl Runner<'_> {
         let draws = rounds * nodes as u64;
         checks.push(Check::within(
             "sampling.readable",
-            unexplained as f64,
+            undecodable_samples as f64,
             None,
             Some(0.0),
             format!("sums, out of {draws}, that match no possible sample of records"),
         ));
-        let p = sizes_p(&sizes, background as u64, q);
+        let p = sizes_p(&batch_size_counts, background as u64, q);
         let description = format!("p-value of batch sizes against Poisson sampling at rate {q}");
         checks.push(Check::p_value("sampling.sizes", p, description));
-        let p = included_p(included, draws, q);
+        let p = included_p(canary_inclusions, draws, q);
         checks.push(Check::p_value(
             "sampling.inclusion",
             p,

@@ -99,6 +99,7 @@ fn gaussian_delta(mu: f64, q: f64, epsilon: f64) -> f64 {
     let x = threshold_for(exp_epsilon);
     let delta_for_addition =
         (1.0 - q - exp_epsilon) * normal_upper_tail(x) + q * normal_upper_tail(x - mu);
+    // The likelihood ratio always exceeds `1 - q`, so in this case the delta for removing a record is zero.
     if 1.0 / exp_epsilon <= 1.0 - q {
         return delta_for_addition;
     }
@@ -166,6 +167,7 @@ mod tests {
                 let bound = tributary_dp::epsilon(&curve, delta).unwrap().epsilon;
                 let exact = gaussian_epsilon(1.0 / z, q, delta);
                 assert!(exact <= bound, "{q} {z} {delta}: {exact} above {bound}");
+                // At the smaller delta, also check that the exact epsilon is not implausibly far below the bound.
                 assert!(exact > 0.15 * bound || delta > 1e-3, "{q} {z} {delta}: {exact} {bound}");
             }
         }

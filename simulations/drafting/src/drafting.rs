@@ -67,6 +67,7 @@ impl Drafting<'_> {
         let is_for_trees = family == FAMILIES[0];
         let context = Context { outcomes: &outcomes, threshold, is_for_trees, keeps_leaks: false };
         let (features, left_out) = self.features(context)?;
+        // A job with differential privacy gets a note that its bounds were taken from the table.
         if let Some(text) = options.epsilon.0.and(BoundsFrom::Table.warning_with_remedy()) {
             let decision = Decision {
                 topic: Topic::Privacy,
@@ -110,6 +111,7 @@ impl Drafting<'_> {
     fn target(&mut self, ask: Ask<'_>) -> Result<(Target, Outcomes), SimulationError> {
         let (options, roles) = (self.options, self.roles);
         let exposure = roles.exposure.map(|index| self.columns.all[index].name.clone());
+        // `roles.kept` lists the columns that `--keep` names.
         let is_kept = roles.kept.contains(&roles.target);
         let request = Request {
             kind: options.kind.or(match roles.readings[roles.target] {
@@ -214,11 +216,11 @@ impl Drafting<'_> {
         if let Some(role) = self.roles.other_role(index) {
             return Err(LeftOut::on_request(role));
         }
-        let reading = match self.roles.readings[index] {
+        let column_override = match self.roles.readings[index] {
             ColumnOverride::Automatic if self.options.keep_all => ColumnOverride::Keep,
-            reading => reading,
+            column_override => column_override,
         };
-        choice::feature(&mut self.columns.all[index], reading, context, &mut self.plan)
+        choice::feature(&mut self.columns.all[index], column_override, context, &mut self.plan)
     }
 
     /// Returns the distinct header names that the reader cannot select, because they are duplicated or have an

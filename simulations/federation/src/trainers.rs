@@ -212,7 +212,7 @@ pub fn with_all_cores<T>(work: impl FnOnce() -> T) -> T {
     remote::with_threads(cores(), work)
 }
 
-/// Generates `count` texts with a trained decoder model. Each fills the model's context and starts after the token
+/// Generates `count` texts with a trained decoder model. Each text fills the model's context and starts after the token
 /// `first`, and `choose` picks each token from the logits.
 ///
 /// # Errors

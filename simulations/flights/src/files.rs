@@ -58,7 +58,7 @@ pub fn list_recursively(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| failure_context("read", folder))? {
         let entry = entry.with_context(|| failure_context("read", folder))?;
-        // A link is not followed.
+        // A symbolic link to a folder is listed as a file and is not followed.
         let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
         found.extend(if is_folder { list_recursively(&entry.path())? } else { vec![entry.path()] });
     }

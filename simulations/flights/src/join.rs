@@ -67,10 +67,10 @@ pub fn joined_row(
     let (weather_date, weather_hour) = previous_hour(flight.date, hour as u8);
     let weather = tables.weather.get(&(flight.origin.clone(), weather_date, weather_hour));
     let plane = tables.planes.get(&flight.tail).cloned().unwrap_or_default();
-    let age = plane.year.and_then(|year_built| flight.date.year.checked_sub(year_built));
+    let aircraft_age = plane.year.and_then(|year_built| flight.date.year.checked_sub(year_built));
     let origin = flight.origin.as_str();
-    let in_hour = congestion.hours.get(&(origin, flight.date, hour)).copied();
-    let on_day = congestion.days.get(&(origin, flight.date)).copied();
+    let departures_in_hour = congestion.hours.get(&(origin, flight.date, hour)).copied();
+    let departures_on_day = congestion.days.get(&(origin, flight.date)).copied();
     let mut cells = vec![
         flight.carrier.clone(),
         flight.date.month.to_string(),
@@ -81,11 +81,11 @@ pub fn joined_row(
         flight.dest.clone(),
         flight.distance.to_string(),
         or_empty(block_minutes(flight, &tables.airports)),
-        or_empty(in_hour),
-        or_empty(on_day),
+        or_empty(departures_in_hour),
+        or_empty(departures_on_day),
     ];
     cells.extend(weather.cloned().unwrap_or_default());
-    cells.push(or_empty(age));
+    cells.push(or_empty(aircraft_age));
     cells.extend(plane.cells);
     cells.push(u8::from(late).to_string());
     Some(cells)
@@ -152,6 +152,7 @@ mod tests {
         assert_eq!(split(1, 4), Split::Test);
         assert_eq!(split(1, 5), Split::Train);
         assert_eq!(split(1, 9), Split::Test);
+        // 3 February is day 34 of the year.
         assert_eq!(split(2, 3), Split::Test);
     }
 

@@ -139,7 +139,7 @@ fn output_tail(text: &str) -> String {
 /// Returns a progress bar for bytes, with speed and remaining time. It is hidden without a terminal.
 pub fn bytes_bar(label: &str, total: u64) -> ProgressBar {
     let bar = ProgressBar::new(total).with_prefix(label.to_owned());
-    // Fall back to the default style if the template is invalid. A test checks that it is valid.
+    // Fall back to the default style if the template is invalid. A test checks that the template is valid.
     match ProgressStyle::with_template(PROGRESS_TEMPLATE) {
         Ok(style) => bar.with_style(style.progress_chars("=> ")),
         Err(_) => bar,
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn advice_names_the_variable_and_no_host() {
+    fn failure_message_names_pip_index_url_and_no_host() {
         let advice = download_failure_message(&WHEEL, "    ERROR: none");
         assert!(advice.contains("PIP_INDEX_URL") && !advice.contains("://"), "{advice}");
     }

@@ -46,7 +46,8 @@ pub struct Flight {
     pub distance: u32,
 }
 
-/// One hour's weather: the output columns from `temp` to `visib`, as text. Missing values are empty.
+/// One hour's weather: temperature, dew point, humidity, wind direction, wind speed, gust speed, precipitation,
+/// pressure and visibility, as text. Missing values are empty.
 pub type Weather = [String; 9];
 
 /// An aircraft.
@@ -229,6 +230,7 @@ mod tests {
         let airports = airports(text).unwrap();
         assert_eq!(airports["JFK"], Airport { utc_offset: -300, daylight_saving: true });
         assert!(!airports["PHX"].daylight_saving && !airports.contains_key("QQQ"));
+        // `SJU` is not in the CSV text. It comes from `ATLANTIC`.
         assert_eq!(airports["SJU"].utc_offset, -240);
     }
 }

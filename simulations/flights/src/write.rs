@@ -20,8 +20,8 @@ pub struct Counts {
     pub test: u64,
 }
 
-/// Writes `<carrier>/train.csv` for each carrier (folder in lower case), `test.csv` with the
-/// held-out days of all of them, and `dictionary.csv`. Rows keep the order of the source.
+/// Writes `<carrier>/train.csv` for each carrier (folder in lower case), `test.csv` with the held-out days of all
+/// carriers, and `dictionary.csv`. Rows keep the order of the source.
 pub fn write(
     tables: &Tables,
     carriers: &[String],
@@ -94,8 +94,9 @@ mod tests {
     const FLIGHT_HEADER: &str = "year,month,day,dep_time,sched_dep_time,dep_delay,arr_time,\
         sched_arr_time,arr_delay,carrier,flight,tailnum,origin,dest,air_time,distance,hour,minute";
 
-    /// Two days: 3 January is day 3 (training), 4 January is day 4 (test). The post-departure
-    /// cells are numbers that occur nowhere else.
+    /// Returns source tables for two days: 3 January is a training day, and 4 January is a test day. Except for
+    /// `arr_delay`, which determines the label, the post-departure cells hold the numbers 77701 to 77704, which occur
+    /// nowhere else.
     fn source() -> Source {
         let flights = [
             FLIGHT_HEADER,
@@ -149,7 +150,8 @@ mod tests {
         assert_eq!(cells(&ua, 0, &names), ["1", "4", "8", "480", "30.5", "W"]);
         let names = ["block_minutes", "plane_age", "seats", "engine", "wind_gust"];
         assert_eq!(cells(&ua, 0, &names), ["375", "10", "150", "Turbo-fan", ""]);
-        // A delay of exactly 15 minutes does not count as late. San Juan is one hour ahead of New York.
+        // A delay of exactly 15 minutes does not count as late. The flight from 8:59 to 11:15 takes 76 minutes, because
+        // San Juan (SJU) is one hour ahead of New York.
         let b6 = dir.path().join("b6/train.csv");
         assert_eq!(cells(&b6, 0, &["late", "block_minutes", "plane_age"]), ["0", "76", ""]);
         let test = dir.path().join("test.csv");
@@ -175,7 +177,7 @@ mod tests {
         // weather of 8 o'clock.
         let names = ["plane_age", "seats", "block_minutes", "temp"];
         assert_eq!(cells(&ua, 1, &names), ["", "", "", "88"]);
-        // No weather row at Newark.
+        // The weather table has no row for Newark (EWR).
         assert_eq!(cells(&ua, 2, &["origin", "temp", "wind_sector"]), ["EWR", "", ""]);
     }
 
@@ -201,6 +203,7 @@ mod tests {
         let text = String::from_utf8(source.flights).unwrap();
         let outcomes = [("77701", "1"), ("77702", "2"), ("77703", "3"), ("77704", "4")];
         let changed = outcomes.iter().fold(text, |text, (old, new)| text.replace(old, new));
+        // Change the first flight's arrival delay from 16 minutes (late) to -1 (not late).
         source.flights = changed.replace(",16,UA", ",-1,UA").into_bytes();
         let tables = Tables::parse(&source).unwrap();
         write(&tables, &["UA".into(), "B6".into()], &dir.path().join("b"), || Ok(())).unwrap();

@@ -22,7 +22,9 @@ pub struct Verdict {
     replay: Replay,
     /// The path of the verified privacy statement, with its epsilon if it claims differential privacy.
     statement: Option<(PathBuf, Option<f64>)>,
+    /// The path of the verified model file, if there is one.
     model: Option<PathBuf>,
+    /// The path of the verified model card, if there is one.
     card: Option<PathBuf>,
     /// Number of source statements, in each of which an agency declares the dataset that it used.
     sources: usize,
@@ -122,8 +124,9 @@ pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), Simulation
 /// The first manifest version in which a simulated model's metadata must mark it as simulated.
 const FIRST_MARKED_VERSION: u32 = 13;
 
-/// Returns the first provenance key of a model's metadata that contradicts the evidence. Simulated models omit these
-/// keys, so a missing key is accepted, except that `KEY_FROM_JOB` is required if the job continues another job.
+/// Returns the first provenance key of a model's metadata that contradicts the evidence. Simulated models omit the
+/// provenance keys, so a missing key is accepted, except that `KEY_FROM_JOB` is required if the job continues another
+/// job.
 fn mismatched_metadata_key(
     metadata: &BTreeMap<String, String>,
     replay: &Replay,

@@ -124,7 +124,7 @@ impl Scenario {
         })?;
         let folder = path.parent().unwrap_or(Path::new("."));
         let job_path = folder.join(&file.job);
-        let (mut job, base) = job_with_base(&job_path)?;
+        let (mut job, base_model_folder) = job_with_base(&job_path)?;
         if let Some(synthetic) = &file.synthetic {
             synthetic.check(job.agencies.len()).map_err(refuse)?;
         }
@@ -176,7 +176,7 @@ impl Scenario {
             }
             _ => None,
         };
-        let assets = assets.or(base).or(assets_beside_table);
+        let assets = assets.or(base_model_folder).or(assets_beside_table);
         check_faults(&job, &file.faults).map_err(refuse)?;
         let attacks = file.attacks.iter().map(|attack| attack.resolve(&job, file.seed));
         let check_canaries = |canaries: &Canaries| canaries.check(&job);
@@ -287,7 +287,8 @@ impl Scenario {
     }
 
     /// Replaces an error about a derived table (a partitioned or converted copy) by the error in the user's original
-    /// table, if that table has an error too.
+    /// table, if that table has an error too. An error about a missing assets folder is replaced by one that gives the
+    /// remedy.
     #[must_use]
     pub fn explain_error(&self, error: SimulationError, spec: &DataSpec) -> SimulationError {
         if let Some(folder) = self.assets.as_ref().filter(|folder| !folder.is_dir()) {
@@ -449,6 +450,7 @@ mod tests {
         let problem = load("").unwrap_err();
         assert!(problem.contains("which is not a folder: put them there"), "{problem}");
         std::fs::create_dir(dir.path().join("assets")).unwrap();
+        // The tokenizer is found by its hash, so the file's name is irrelevant.
         write("assets/any.json", &learned.json);
         assert!(load("").unwrap() > 0);
     }
@@ -573,6 +575,7 @@ mod tests {
             ("seed =", "agencies = 9\nseed =", "the job lists only 5"),
             ("seed =", "agencies = 2\nseed =", "between 3 and 2000"),
             ("seed =", "rounds = 0\nseed =", "training.rounds"),
+            // The inserted digit turns round 8 into round 98, which the job does not have.
             ("from_round = ", "from_round = 9", "from_round"),
             ("agency = \"", "agency = \"no-", "not in the job"),
             ("to_round = ", "to_rounds = ", "to_rounds"),

@@ -147,6 +147,7 @@ impl PlanReport {
         let thresholds = plan.thresholds;
         let shared_parameters = plan.layout.total();
         let main = plan.main();
+        // Trees and queries send sums of statistics, whereas other jobs send one value per shared parameter.
         let sends_sums = plan.grows_trees() || main.operation.is_query();
         let vector_len = if sends_sums { main.vector_len as usize } else { shared_parameters };
         let noise = |operation: &OperationPlan| {
@@ -306,8 +307,11 @@ mod tests {
         let spec = JobSpec::from_toml(JOB).unwrap();
         let report = PlanReport::new(&spec, &[6000, 4500, 3000, 1500, 600]).unwrap();
         assert_eq!((report.corrupt, report.quorum, report.min_survivors), (1, 4, 4));
+        // The 40 training rounds reserve one attempt each, and the statistics round reserves three.
         assert_eq!((report.rounds, report.attempts), (41, 43));
+        // These are the weights and biases for seven inputs, eight hidden units and one output.
         assert_eq!(report.parameters, 7 * 8 + 8 + 8 + 1);
+        // The adversaries are ordered from weakest to strongest. Index 2 is the aggregator with colluding agencies.
         let epsilon: Vec<_> = report.epsilon.iter().map(|a| a.epsilon.unwrap()).collect();
         assert!(epsilon.windows(2).all(|w| w[0] < w[1]), "{epsilon:?}");
         assert!(

@@ -35,9 +35,9 @@ pub fn run_matches(matches: &ArgMatches) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tributary_process::eprintln_hint!("error: {}", format_error_chain(error.as_ref()));
-            let refused =
+            let verification_failed =
                 error.downcast_ref().is_some_and(SimulationError::is_verification_failure);
-            if refused { ExitCode::from(EXIT_NOT_VERIFIED) } else { ExitCode::FAILURE }
+            if verification_failed { ExitCode::from(EXIT_NOT_VERIFIED) } else { ExitCode::FAILURE }
         }
     }
 }

@@ -40,7 +40,7 @@ enum Event<'a> {
         #[serde(skip_serializing_if = "Option::is_none")]
         epsilon: Option<f64>,
     },
-    /// All results are written.
+    /// All results have been written to the folder `out`.
     End { out: &'a str },
 }
 

@@ -37,9 +37,9 @@ pub struct TuningPlan {
 }
 
 impl TuningPlan {
-    /// Computes the estimates. `noise` is the standard deviation of each coordinate of a round's average gradient.
-    /// Returns `None` for a model without a pretrained base, and for a job with `training.local`, which reads all
-    /// records in every round.
+    /// Computes the estimates. `declared` holds each agency's declared record count, and `noise` is the standard
+    /// deviation of the noise in each coordinate of a round's average gradient. Returns `None` for a model without a
+    /// pretrained base, and for a job with `training.local`, which reads all records in every round.
     pub fn new(spec: &JobSpec, plan: &Plan, declared: &[u64], noise: Option<f64>) -> Option<Self> {
         let footprint = |precision| {
             Footprint::new((&spec.model, &spec.data), &Compute { precision, ..Compute::default() })

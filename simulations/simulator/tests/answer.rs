@@ -13,7 +13,8 @@ use tributary_results::verify::verify;
 
 const AGENCIES: [&str; 5] = ["aa", "dl", "ev", "ua", "us"];
 
-/// Each agency gets 200 flights. Three quarters leave from JFK; the others leave from Newark and are 20 minutes late.
+/// Each agency gets 200 flights. Three quarters leave from JFK; the others leave from Newark (EWR) and are 20 minutes
+/// late.
 fn tables() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let mut text = "port,late\n".to_owned();

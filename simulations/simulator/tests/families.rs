@@ -77,6 +77,8 @@ fn images(first: usize, count: usize) -> String {
     text
 }
 
+/// Simulates a job and returns its summary. `table(first, count)` generates a CSV table of records that are numbered
+/// from `first`.
 fn run(
     out: &Path,
     job: &JobSpec,
@@ -156,6 +158,7 @@ fn times_to_an_event_are_learned_in_every_mode() {
         let dir = tempfile::tempdir().unwrap();
         let summary = run(dir.path(), &job, (TrainerKind::Reference, true), claims).unwrap();
         let case = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
+        // For a survival model, the AUC fields hold the concordance index.
         let concordance = summary.test_auc.unwrap();
         assert!(concordance > min_quality, "{case}: {concordance}");
         assert!(summary.pooled_test_auc.unwrap() > 0.65, "{case}: {:?}", summary.pooled_test_auc);

@@ -116,7 +116,7 @@ fn assert_evaluation_matches_direct_measurement(name: &str) {
     }
     let losses: Vec<f64> = points.iter().map(|p| p.measured.unwrap().log_loss.value).collect();
     assert!(losses.is_sorted_by(|a, b| a > b), "the loss must fall: {losses:?}");
-    // The best model is released, and its card reports the loss in bits.
+    // The best model, which is that of the third evaluation, is released, and its card reports the loss in bits.
     let card = ModelCard::from_state(&replayed.job, &replayed.state, replayed.sums());
     let card = card.unwrap().to_string();
     for part in
@@ -139,6 +139,8 @@ fn a_private_language_job_ends_early_by_its_evaluations() {
     evaluation.noise_multiplier = 3.0;
     let replayed = run(&scenario, dir.path(), |_| ());
     assert!(replayed.job.plan().stops_early(&replayed.state));
+    // The six completed rounds are four training rounds and two evaluation rounds.
     assert_eq!((replayed.state.completed, replayed.evaluation_points().len()), (6, 2));
+    // `babble-job.toml` sets epsilon 8.
     assert!(replayed.job.plan().epsilon().unwrap().unwrap().epsilon <= 8.0);
 }

@@ -20,6 +20,7 @@ fn stored_card_and_statement_verify() {
     let verdict = verify(&stored_run(), None).unwrap().to_string();
     assert!(verdict.contains("model-card.json") && verdict.contains(statement::FILE), "{verdict}");
     let replay = Replay::verify(&RunDir::find(&stored_run()).unwrap()).unwrap();
+    // Privacy statements of format 3 have the legacy wording.
     assert_eq!(statement::build(&replay).unwrap().format, 3);
 }
 

@@ -23,7 +23,8 @@ use tributary_scenario_loader::scenario::Scenario;
 const UNREACHABLE_IMPROVEMENT: StoppingSpec =
     StoppingSpec { metric: Metric::LogLoss, patience: 1, min_improvement: Some(8.0) };
 
-/// No model improves by 8 nats, so the second evaluation stops the job. Shared by the read-only tests.
+/// The results folder of a job that stopped at its second evaluation, because the log loss did not improve by the
+/// required 8 nats. The read-only tests share this folder.
 static STOPPED: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
     let dir = tempfile::tempdir().unwrap();
     run(dir.path(), Some(UNREACHABLE_IMPROVEMENT), Keep::Best);
@@ -85,6 +86,7 @@ fn verified_with(name: &str, change: impl Fn(String) -> String) -> Result<(), St
     for file in ["run/manifest.json", "run/rounds.jsonl", "run/sources.jsonl"] {
         copy(file);
     }
+    // The stopped job has 13 rounds.
     for round in 0..13 {
         copy(&format!("run/sums/{round:04}.bin"));
     }
@@ -151,7 +153,7 @@ fn a_statement_that_leaves_evaluations_out_is_refused() {
     let mut understated_privacy = replayed.job.plan().privacy.clone().unwrap();
     let evaluations =
         understated_privacy.others.iter_mut().find(|planned| planned.kind == "evaluation").unwrap();
-    // Eight evaluations and five spare attempts.
+    // The plan reserves eight evaluations and five spare attempts, but only two evaluations ran.
     assert_eq!(evaluations.count, 13);
     evaluations.count = 2;
     let name = "privacy-statement.json";
@@ -218,6 +220,7 @@ fn example_job_is_valid_and_its_plan_reports_the_evaluations() {
     let job = tributary_job::JobSpec::from_toml(text).unwrap();
     let declared = [6000, 4500, 3000, 1500, 600];
     let report = tributary_simulator::plan_report::PlanReport::new(&job, &declared).unwrap();
+    // The plan has eight evaluation rounds, with at most 13 attempts in total.
     assert_eq!((report.rounds, report.evaluations), (49, Some([8, 13])));
     assert!(report.to_string().contains("8, up to 13 attempts"), "{report}");
     // The job survives a round trip through the TOML form in which it is submitted.

@@ -41,10 +41,11 @@ fn tokenizer_is_trained_on_text_generated_by_a_released_model() {
     let TokenizerSpec::File { sha256, vocabulary } = &learned.spec else { panic!() };
     assert_eq!(*sha256, file_sha256(&out).unwrap());
     assert!((300..=400).contains(vocabulary), "{vocabulary}");
-    // An untrained model generates random letters, but many pairs still repeat.
+    // An untrained model generates random letters, but many byte pairs still repeat and are merged, so the text has
+    // fewer tokens than bytes.
     assert!(learned.bytes > 4_000 && learned.tokens < learned.bytes, "{learned:?}");
     assert!(job_snippet(&learned.spec, &out).contains(sha256));
-    // The same seed writes the same text.
+    // The same seed generates the same text, and therefore the same tokenizer.
     assert_eq!(run(&options, &|_| ()).unwrap().spec, learned.spec);
     // A job that uses the new tokenizer is valid.
     job.data.text.as_mut().unwrap().tokenizer = learned.spec;

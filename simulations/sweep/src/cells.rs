@@ -109,7 +109,8 @@ impl ResultCache {
             let result = train(index, &report)
                 .and_then(|cell_result| self.store(name, key, &cell_result).map(|()| cell_result));
             if result.is_err() {
-                // If the marker cannot be written either, other cluster tasks treat the cell as pending.
+                // If the marker cannot be written either, the sweep's other tasks on a compute cluster treat the cell
+                // as pending.
                 drop(replace_file(&failure_marker, key.as_bytes()));
             }
             (index, result)
@@ -209,7 +210,7 @@ impl ResultCache {
             SavedRounds::open(&self.0.join(format!("{name}.{ROUNDS_EXTENSION}")), setup)?;
         let outcome =
             rounds::run_resumable(setup, &mut saved, observe, &mut |_| {}, &mut |_, _| {})?;
-        // Use a unique name, because a task that was presumed lost may still be training the same cell.
+        // Use a unique name, because a cluster task that was presumed lost may still be training the same cell.
         let folder = tempfile::Builder::new().prefix(name).suffix(".run").tempdir_in(&self.0);
         let folder = folder.map_err(SimulationError::io(&self.0))?;
         let evidence = outcome.evidence.write(folder.path())?;
@@ -308,8 +309,10 @@ mod tests {
         for (key, name) in [("aa", "pooled"), ("aa", "alone"), ("bb", "pooled"), ("bb", "alone")] {
             cache.store(name, key, &json!({ "key": key, "name": name })).unwrap();
         }
+        // The archive has one file per key, so the result of `alone` has overwritten that of `pooled`.
         assert_eq!(cache.find::<Value>("pooled", "aa"), None);
         assert!(cache.find::<Value>("alone", "aa").is_some());
+        // A stored name without the seed suffix `-0` also matches.
         for key in ["cc", "dd"] {
             cache.store("federated-0", key, &json!({ "key": key, "name": "federated" })).unwrap();
         }

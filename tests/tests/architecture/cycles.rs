@@ -106,6 +106,7 @@ fn paths(code: &str) -> Vec<(bool, String)> {
             rest += piece;
             continue;
         };
+        // A closing parenthesis before `use` ends a restricted visibility such as `pub(crate)`.
         let is_public = rest.trim_end().ends_with("pub") || rest.trim_end().ends_with(')');
         expand_use_tree("", tree, &mut |path| found.push((is_public, path)));
         rest += after;

@@ -64,6 +64,7 @@ fn operation_variants_are_named_only_in_designated_folders() {
     let mut found = Vec::new();
     for path in files(&root, "rs") {
         let name = path.strip_prefix(&root).unwrap().display().to_string();
+        // Test code is exempt. `kill.rs` is a crash test.
         let tests = ["tests/", "tests.rs", "fixtures/", "kill.rs"];
         let tests = tests.iter().any(|part| name.contains(part));
         if !tests && !RELEASE_KIND_FOLDERS.iter().any(|folder| name.starts_with(folder)) {

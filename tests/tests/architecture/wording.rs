@@ -100,11 +100,11 @@ fn searched_phrases(source: &str) -> Vec<(usize, &str)> {
         let arguments = SEARCHES.iter().flat_map(|search| line.split(search).skip(1));
         let arguments = arguments.filter_map(|rest| rest.split('"').next());
         // Python's `"phrase" in text`.
-        let members = line.match_indices("\" in ").filter_map(|(end, _)| {
+        let membership_literals = line.match_indices("\" in ").filter_map(|(end, _)| {
             let (_, literal) = line[..end].rsplit_once('"')?;
             Some(literal).filter(|_| line[..end].matches('"').count() % 2 == 1)
         });
-        let phrases = arguments.chain(members).filter(|literal| is_phrase(literal));
+        let phrases = arguments.chain(membership_literals).filter(|literal| is_phrase(literal));
         found.extend(phrases.map(|phrase| (number, phrase)));
     }
     found

@@ -19,7 +19,7 @@ use crate::identity::helpers::{call_with_identity, person};
 /// Time limit for one script, on a machine that is busy with other tests.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The agencies. `visits.py` writes a folder with a table for each.
+/// The agencies. `visits.py` writes one folder per agency, which contains that agency's table.
 const AGENCIES: [&str; 3] = ["east", "north", "south"];
 
 /// The modules that the scripts import, and the requirements file that installs them.
@@ -108,6 +108,7 @@ impl Clinics {
         eventually("all cards are in the catalogue", SHORT_TIMEOUT, || {
             let found =
                 call_with_identity(&identity, &["catalogue", "search", "--json", "visits"]).ok();
+            // Each dataset card has one `contact` field.
             let cards = found.matches("\"contact\"").count();
             if cards == AGENCIES.len() { Ok(()) } else { Err(found) }
         });
@@ -139,7 +140,8 @@ fn interpreter((modules, requirements): (&str, &str)) -> Option<PathBuf> {
     python::interpreter_with(modules, requirements, Path::new(env!("CARGO_TARGET_TMPDIR")))
 }
 
-/// Builds the command for a script in this folder. It uses the Python package's sources and this test run's `simulate`.
+/// Builds the command for a script in this folder. It uses the Python package's sources and the `simulate` program of
+/// this test run.
 fn script(python: &Path, name: &str) -> Command {
     let mut command = Command::new(python);
     command.arg(folder().join(name)).env("PYTHONPATH", root().join("python/src"));

@@ -67,6 +67,7 @@ fn permissions_of_a_symlinked_secret_are_checked_on_its_target() {
         fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
         symlink(&version, volume_path("..next")).unwrap();
         fs::rename(volume_path("..next"), volume_path("..data")).unwrap();
+        // A secret may be readable by its group, but neither writable by that group nor readable by other users.
         let wanted = match mode {
             0o440 | 0o400 => Ok(version),
             _ => Err(FileError::Exposed { path: volume_path("key"), mode }),

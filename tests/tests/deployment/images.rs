@@ -1,4 +1,5 @@
-//! Tests the contents of the container images. `tests/python/images.py` runs them in an otherwise empty root folder.
+//! Tests the contents of the container images. `tests/python/images.py` runs each image's programs in an otherwise
+//! empty root folder.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Validates a sweep's manifest against the Kubernetes schema from the Python package kubernetes-validate.
+//! Validates a sweep's Kubernetes manifest against the Kubernetes schema from the Python package kubernetes-validate.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

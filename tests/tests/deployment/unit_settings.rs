@@ -38,6 +38,7 @@ impl Unit {
         values.flat_map(str::split_whitespace).collect()
     }
 
+    /// Whether the last value of a directive, which overrides earlier ones, is `value`.
     fn has_value(&self, directive: &str, value: &str) -> bool {
         self.directive_values(directive).last() == Some(&value)
     }

@@ -42,7 +42,7 @@ fn every_link_has_an_existing_target() {
     let pages = pages();
     let anchors: BTreeMap<&str, BTreeSet<String>> =
         pages.iter().map(|(page, text)| (page.as_str(), anchors(text))).collect();
-    let mut found = Vec::new();
+    let mut broken_links = Vec::new();
     for (page, text) in &pages {
         for link in links(&without_code(text)) {
             let anchor = link.split_once('#').map_or("", |(_, anchor)| anchor);
@@ -52,11 +52,11 @@ fn every_link_has_an_existing_target() {
                 None => tributary_tests::root().join(&target).exists(),
             };
             if !exists {
-                found.push(format!("{page}: {link}"));
+                broken_links.push(format!("{page}: {link}"));
             }
         }
     }
-    assert!(found.is_empty(), "broken links:\n{}\n", found.join("\n"));
+    assert!(broken_links.is_empty(), "broken links:\n{}\n", broken_links.join("\n"));
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn every_source_path_in_developer_docs_exists() {
             }
         }
     }
-    let mut found = Vec::new();
+    let mut missing_paths = Vec::new();
     for (page, text) in
         pages().iter().filter(|(p, _)| PAGES_WITH_SOURCE_PATHS.iter().any(|w| p.starts_with(w)))
     {
@@ -102,11 +102,11 @@ fn every_source_path_in_developer_docs_exists() {
         let quoted = text.split('`').skip(1).step_by(2).filter(|word| is_path(word));
         for word in quoted.flat_map(expand_braces) {
             if !known.contains(word.trim_end_matches('/')) {
-                found.push(format!("{page}: {word}"));
+                missing_paths.push(format!("{page}: {word}"));
             }
         }
     }
-    assert!(found.is_empty(), "source paths that do not exist:\n{}\n", found.join("\n"));
+    assert!(missing_paths.is_empty(), "source paths that do not exist:\n{}\n", missing_paths.join("\n"));
 }
 
 /// Returns whether a code span is a source path rather than a command, placeholder, pattern or generated file.

@@ -1,6 +1,6 @@
-//! Generates `docs/trust/evidence.md` from the files in this folder: each guarantee, its mechanism and its tests. A
-//! renamed or removed test is detected. `TRIBUTARY_UPDATE_DOCS=1 cargo test -p tributary-tests --test all evidence`
-//! regenerates the page.
+//! Generates `docs/trust/evidence.md` from the files in this folder: each guarantee, its mechanism and its tests.
+//! Generation fails if a cited test has been renamed or removed.
+//! `TRIBUTARY_UPDATE_DOCS=1 cargo test -p tributary-tests --test all evidence` regenerates the page.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use tributary_tests::Aggregator;
 
-/// Returns whether `openssl s_client` connected, and its output, or `None` without openssl.
+/// Returns whether `openssl s_client` connected, and its output, or `None` if openssl is not installed.
 fn s_client(aggregator: &Aggregator, args: &[&str]) -> Option<(bool, String)> {
     let ca = aggregator.dir().join("ca.pem");
     let mut command = Command::new("openssl");

@@ -81,7 +81,8 @@ fn run_checked(command: &mut Command, failure_message: &str) -> Result<(), Strin
 }
 
 /// Returns the privacy statement of a job of 20 agencies with statistics and training rounds. `compact` selects the
-/// compact vector encoding for training.
+/// compact vector encoding for training. With `Accountant::Losses` (privacy loss distributions), the job also has
+/// evaluation rounds on held-out records.
 fn statement(compact: Option<Compact>, accountant: Accountant) -> PrivacyStatement {
     let release = |dimension, noise_multiplier, sampling_rate, compact| {
         Release::derive(&ReleaseParameters {
@@ -151,6 +152,7 @@ fn another_accountant_agrees_within_one_per_cent() {
         let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(output.status.success(), "{stdout}{stderr}");
+        // The script prints one verdict for each of the statement's four adversaries.
         assert_eq!(stdout.lines().filter(|line| line.ends_with(", agrees")).count(), 4, "{stdout}");
     }
     let statement = statement(None, Accountant::Losses);

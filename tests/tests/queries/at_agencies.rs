@@ -62,7 +62,8 @@ fn prepare(node: &Node, allows_queries: bool) {
     });
 }
 
-/// Returns the row count and the sum of `x1` per kind, over the first `agencies` tables.
+/// Returns the row count and the sum of `x1` for each value of the column `kind`, over the tables of the first
+/// `agencies` agencies.
 fn exact_totals(agencies: u64) -> BTreeMap<String, (f64, f64)> {
     let mut kinds: BTreeMap<String, (f64, f64)> = BTreeMap::new();
     for seed in 0..agencies {
@@ -150,6 +151,7 @@ fn agencies_answer_a_query_and_are_charged_once() {
     let rerun = run_query(&["--again", "--format", "json"]);
     assert_ne!(job_of(&rerun.stderr), job);
     assert_ne!(rerun.ok(), json, "--again must use fresh noise");
+    // Wait until the node has finished the second query before counting its charges.
     federation.node("north").settled_budget("toy");
     assert_eq!(federation.node("north").charges().len(), 2);
 }

@@ -51,6 +51,7 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
         }
         call(&mut command)
     };
+    // Start PgBouncer with transaction pooling. Only dataset `a` connects through PgBouncer.
     let _pool = server.pool("transaction");
     let pooled = write("a.toml", "transaction", POOL_PORT, "SELECT id, dose FROM t");
     // The 140 rows of `public.t` are declared as 200 records, because the count is rounded up.
@@ -69,6 +70,7 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
     let wrong = write("c.toml", "", 5432, "SELECT id FROM nothing");
     let message = add("c", &wrong)
         .refused(&["c.toml could not be registered", "PostgreSQL: preparing the query: relation"]);
+    // The message names the missing table (`nothing`) and the settings file only once each.
     assert_eq!(
         (message.matches("nothing").count(), message.matches("c.toml").count()),
         (1, 1),

@@ -20,6 +20,7 @@ fn only_a_fresh_token_of_this_aggregator_enrols() {
     let second = Node::new("second", root.path());
     second.try_enrol(&url, &token).refused(&["used already", "new one"]);
     second.try_enrol(&url, &token[..token.len() - 3]).refused(&["damaged", "copy it again"]);
+    // The error names the prefix with which every valid token begins.
     second.try_enrol(&url, "hunter2").refused(&["trb1_"]);
 
     // Another aggregator's token pins another certificate authority. The node detects this before sending the token,
@@ -57,6 +58,7 @@ fn enrolment_detects_the_portal_port_and_protects_the_proxy_password() {
     #[cfg(unix)]
     set_mode(&file("pages-key.pem"), 0o600);
     aggregator.serve();
+    // Enrolling at the portal's port fails with an error that names 7443, the default port for nodes.
     let (north, token) = (Node::new("north", root.path()), aggregator.token("north"));
     north
         .try_enrol(&format!("https://{portal_address}"), &token)
@@ -96,6 +98,7 @@ fn check_rerun_changes_only_settings(aggregator: &Aggregator, node: &Node, root:
     // The token file does not exist, because an enrolled node needs no token.
     let enrol = ["enrol", "--aggregator", &url, "--token-file", "gone", "--settings", path];
     let before = contents(node.dir());
+    // `thread` is a misspelling of `threads`, and `agency` can be set only by enrolment.
     for (invalid_settings, expected_word) in
         [("thread = 1", "thread"), ("agency = \"south\"", "enrolment")]
     {

@@ -35,8 +35,8 @@ fn stalled_handshakes_are_closed_and_do_not_block_a_job() {
             stream
         })
         .collect();
-    // Connections beyond the per-address limit are closed at once, which leaves the other handshake slots free. The
-    // half-finished handshakes are closed later.
+    // Connections beyond the per-address limit are closed at once, which leaves handshake slots free for other
+    // addresses. The half-finished handshakes are closed later.
     let closed = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -97,6 +97,7 @@ fn random_bytes_on_the_port_do_not_disturb_a_job() {
         let _ = stream.write_all(&bytes);
     }
     federation.aggregator.wait_until_done(&job);
+    // The job has one statistics round and 20 training rounds.
     assert_eq!(federation.evidence(&job).rounds.len(), 21);
 }
 
@@ -133,6 +134,7 @@ fn flooding_member_neither_stalls_a_job_nor_exhausts_memory() {
         sent = flooding.join().unwrap();
     });
     assert!(sent > 100, "too few frames for a flood: {sent}");
+    // The job has one statistics round and 40 training rounds.
     assert_eq!(federation.evidence(&job).rounds.len(), 41);
     let after = federation.aggregator.process().resident_kib();
     assert!(

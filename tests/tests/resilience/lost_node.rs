@@ -70,6 +70,7 @@ fn aggregator_recovers_from_a_crash_at_any_time() {
     federation.aggregator.wait_until_done(&next);
     // Four successive aggregator processes wrote the job log, and it is still one hash chain.
     let evidence = federation.evidence(&job);
+    // The job has one statistics round and 40 training rounds.
     assert_eq!(evidence.rounds.len(), 41);
     assert_eq!(evidence.end()["complete"], true);
     expect_no_double_charge(&federation);
@@ -138,13 +139,13 @@ fn kill_node_during_round(federation: &mut Federation, job: &str) -> u32 {
 
 /// Waits until the job stops making progress, and returns the number of certified rounds.
 fn stalled_at(federation: &Federation, job: &str) -> u64 {
-    let mut round = None;
+    let mut previous_round = None;
     loop {
-        let now = federation.aggregator.status(job)["round"].as_u64();
-        if now == round {
-            return now.unwrap();
+        let current_round = federation.aggregator.status(job)["round"].as_u64();
+        if current_round == previous_round {
+            return current_round.unwrap();
         }
-        round = now;
+        previous_round = current_round;
         std::thread::sleep(Duration::from_millis(1500));
     }
 }

@@ -44,7 +44,8 @@ fn every_cluster_process_reports_an_object_store_outage() {
 
     fs::rename(&objects, &moved_objects).unwrap();
     for member in &federation.cluster.as_ref().unwrap().members {
-        // Every job reports the outage as its pause reason, including the one that is only waiting for its turn.
+        // Every job reports the outage as its pause reason, including the one that is only waiting to run its next
+        // round.
         for job in &jobs {
             eventually("the job is paused", LONG_TIMEOUT, || {
                 let status = member.status(job).unwrap();

@@ -66,6 +66,7 @@ fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
     assert!(evidence.rounds.iter().all(|round| round.attempt == 0), "no attempt may fail");
     let isle = federation.node("isle");
     assert!(isle.charges().iter().all(|(_, _, attempt)| *attempt == 0));
+    // The guide's commands register the dataset with an epsilon limit of 4, and then tighten the limit to 3.
     assert_eq!(isle.budget("visits-2027")["limit"], 3.0);
     let starts = isle.audit().iter().filter(|entry| entry.kind == "policy-loaded").count();
     assert_eq!(starts, 1, "the daemon must not have restarted");
@@ -136,8 +137,10 @@ fn two_jobs_take_turns_at_a_node_and_both_go_on_after_it_is_killed() {
     for job in &jobs {
         federation.aggregator.cancel_after_progress(job);
         let rounds = federation.evidence(job).rounds.len();
+        // The job had 2 rounds before the node was killed, and `cancel_after_progress` waits for 3 more.
         assert!(rounds >= 5, "{rounds}");
     }
+    // This call fails unless both jobs' budget reservations are freed.
     federation.node("isle").settled_budget("toy");
 }
 

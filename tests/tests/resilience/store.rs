@@ -1,5 +1,6 @@
-//! Tests state in PostgreSQL and an object store, with the guide's settings and commands. A running job migrates there,
-//! survives a database crash and a modified object, and migrates back with the same evidence.
+//! Tests state in PostgreSQL and an object store, with the settings and commands of the guide `docs/central/store.md`.
+//! A running job migrates there, survives a database crash and a modified object, and migrates back with the same
+//! evidence.
 
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, clippy::panic)]
@@ -86,6 +87,7 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     all
 }
 
+/// Exports a job's evidence, and returns the content of its files.
 fn evidence(federation: &Federation, job: &str) -> BTreeMap<PathBuf, Vec<u8>> {
     let folder = federation.export(job);
     let all = files(&folder);
@@ -248,6 +250,7 @@ fn a_job_trains_with_its_models_in_a_bucket() {
     federation.aggregator.call(&["store", "check"]).ok();
     let file = federation.aggregator.dir().join("aggregator.toml");
     let settings = fs::read_to_string(&file).unwrap();
+    // A misspelt prefix names a different object store.
     fs::write(&file, settings.replace("tributary/federation", "tributary/federaton")).unwrap();
     federation.aggregator.call(&["serve"]).refused(&["does not belong to this state"]);
     fs::write(&file, settings).unwrap();

@@ -44,6 +44,7 @@ fn demo_survives_a_killed_node_and_writes_verifiable_results() {
     demo.arg("--binaries").arg(binaries::folder());
     demo.args(["--rounds", &ROUNDS.to_string(), "--agencies", "5", "--out"]).arg(&out);
     let stdout = call_within(&mut demo, TIMEOUT).ok();
+    // The demo reports that the killed node has rejoined.
     assert!(stdout.contains("; it took part in the last round"), "{stdout}");
     assert!(stdout.contains("the full demo's targets do not apply"), "{stdout}");
 
@@ -56,6 +57,7 @@ fn demo_survives_a_killed_node_and_writes_verifiable_results() {
 
     // The exported evidence verifies on its own and agrees with the summary.
     let evidence = Evidence::read(&out.join("run"));
+    // One statistics round precedes the training rounds.
     assert_eq!(evidence.rounds.len() as u64, ROUNDS + 1);
     for (round, summary_survivors) in
         evidence.rounds.iter().zip(summary["survivors"].as_array().unwrap())

@@ -65,6 +65,7 @@ fn queued_jobs_show_a_reason_and_follow_hold_and_first() {
     let missing = "not connected: north, east, south";
     let has_reason = |status: &Value| status["reason"].as_str().unwrap().contains(missing);
     let status = aggregator.wait_until(&second, "waiting with a reason", SHORT_TIMEOUT, has_reason);
+    // `before` lists the jobs that are ahead of this job in the queue.
     assert_eq!(status["before"], serde_json::json!([held]));
     aggregator.call(&["job", "hold", &held]).ok();
     aggregator.call(&["job", "first", &urgent]).ok();

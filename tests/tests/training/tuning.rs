@@ -200,7 +200,7 @@ fn conversations(seed: usize) -> String {
 }
 
 /// One node uses the libtorch trainer, one the transformers trainer, and the third runs two processes of the
-/// transformers trainer in bfloat16. A round takes longer than `train_seconds`, so the job ends only if the nodes'
+/// transformers trainer in bfloat16. A round takes longer than `train_seconds`, so the job completes only if the nodes'
 /// reports of progress renew the deadline.
 #[test]
 fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {

@@ -46,6 +46,7 @@ fn run_sign_in_script(python: &Path, options: &[&OsStr]) {
     let mut command = Command::new(python);
     command.arg(python::folder().join("sign_in.py")).arg(binaries::path(Program::Aggregator));
     command.args([provider, certificate, key]);
+    // The three ports are for the aggregator's service, its portal and the provider.
     command.args([(); 3].map(|()| free_address().unwrap().port().to_string())).args(options);
     let outcome = call_within(&mut command, TIMEOUT);
     assert_eq!(outcome.code, Some(0), "{}{}", outcome.stdout, outcome.stderr);

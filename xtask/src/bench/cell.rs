@@ -41,7 +41,7 @@ impl Cell {
         Self { name: name.into(), program, arguments: arguments.into(), required_lines: Vec::new() }
     }
 
-    /// Requires an output line with these fields and a time in `field`.
+    /// Requires an output line that has the keys and values of `fields`, and a positive duration under the key `field`.
     pub fn require_line(mut self, fields: Value, field: &'static str) -> Self {
         self.required_lines.push((fields, field));
         self
@@ -179,6 +179,7 @@ mod tests {
         }
 
         let path = dir.path().join("results/a.json");
+        // Writing fails because the folder does not exist yet.
         assert!(write_results(&path, json!({}), &[]).is_err());
         fs::create_dir(path.parent().unwrap()).unwrap();
         write_results(&path, json!({}), &[]).unwrap();

@@ -16,6 +16,8 @@ const SIGMAS: [&str; 4] = ["10", "100", "1000", "100000"];
 const MODELS: [&str; 3] = ["cnn", "mlp", "embedding"];
 
 /// The metrics, as (key in `dp.json`, `bench` value of the output lines to read, field to read from those lines).
+/// `plain` is a training step without differential privacy. `ghost` and `hooks` are Opacus's modes for ghost clipping
+/// and for per-sample gradients.
 const METRICS: [(&str, &str, &str); 8] = [
     ("discrete_gaussian_ns", "discrete_gaussian", "ns"),
     ("opendp_ns", "opendp", "ns"),

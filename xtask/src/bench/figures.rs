@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 /// A metric's value for each size, model or parameter.
 pub type ByKey = BTreeMap<String, f64>;
 
-/// The lines that have these fields with these values.
+/// Returns the lines that contain every field of the JSON object `fields`, with the same value.
 pub fn matching_lines<'a>(
     lines: &'a [Value],
     fields: &Value,
@@ -61,7 +61,7 @@ fn format_value(value: &Value) -> Option<String> {
             .map(|x| if x < 100.0 { format!("{x:.3}") } else { format!("{x:.0}") });
     };
     let mut entries: Vec<_> = map.iter().collect();
-    // Sort numerically, so that 10 precedes 100.
+    // Sort by each key's leading number, so that 50 precedes 100.
     entries.sort_by_key(|(key, _)| (key.bytes().take_while(u8::is_ascii_digit).count(), *key));
     let entries =
         entries.into_iter().map(|(key, value)| Some(format!("{key}: {}", format_value(value)?)));

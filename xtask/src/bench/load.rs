@@ -36,6 +36,7 @@ pub fn run(repo: &Repo, args: &LoadArgs) -> Result<()> {
         Program::Load,
         format!("--nodes {} --hold {}", args.idle, args.hold),
     );
+    // A cell is one run of a benchmark program.
     let mut cells = vec![idle.require_line(json!({"bench": "idle"}), "connect_s")];
     if args.agencies > 0 {
         cells.push(secagg::round(args.agencies.into(), args.parameters.into(), 1));

@@ -64,6 +64,7 @@ mod tests {
         };
         assert_eq!(draw(7), draw(7));
         assert_ne!(draw(7), draw(8));
+        // Of 400 draws, 40 are expected to choose all processes, 120 the aggregator and 48 each node.
         let count_of = |victim| draw(7).iter().filter(|v| **v == victim).count();
         assert!((20..70).contains(&count_of(Victim::All)), "{}", count_of(Victim::All));
         assert!(

@@ -147,7 +147,8 @@ mod tests {
         for wrong in [charge(0, 1), charge(1, 1), charge(3, 0)] {
             assert_eq!(check(&[good.clone(), vec![wrong]].concat()), (1, 0));
         }
-        // A vector that is in the sum and logged as sent, but has no charge.
+        // A vector that is in the sum and logged as sent, but has no charge, is reported twice: once as summed and once
+        // as sent.
         let missing_charge: Vec<_> = good.iter().filter(|l| **l != charge(1, 0)).cloned().collect();
         assert_eq!(check(&missing_charge), (0, 2));
     }

@@ -68,7 +68,8 @@ struct OpenJob {
     disturbances: u32,
 }
 
-/// Runs jobs until the requested number of processes has been killed, and adds the results to `summary`.
+/// Runs jobs until the requested number of processes has been killed, and adds the results to `summary`. `reference`
+/// holds the model parameters of the job that ran without faults.
 pub fn run_disturbed(
     federation: &mut Federation,
     args: &ChaosArgs,
@@ -81,6 +82,7 @@ pub fn run_disturbed(
     let mut next_fault_at = Instant::now() + rng.millis(MAX_KILL_INTERVAL_MS);
     while summary.kills < args.kills || !open_jobs.is_empty() {
         let are_kills_done = summary.kills >= args.kills;
+        // Restart killed processes and end any outage: when that is due or, with `true`, immediately.
         federation.revive(are_kills_done)?;
         // Submit the next job only after every open job has certified a round, so that it is offered during another
         // job's training.
@@ -160,6 +162,7 @@ fn disturb(
     let is_cluster = federation.processes.cluster.is_some();
     if is_cluster && victim == Victim::Aggregator && is_due && !federation.has_outage() {
         federation.revive(true)?;
+        // Every other takeover suspends the job's owning process instead of killing it.
         let freeze = summary.takeover_seconds.len().is_multiple_of(2);
         summary.takeover_seconds.extend(takeover::force(&mut federation.processes, job, freeze)?);
         return Ok(());

@@ -294,7 +294,8 @@ mod step_tests {
     }
 
     #[test]
-    fn without_torch_nothing_links_it() {
+    fn no_torch_excludes_the_torch_crate_from_every_build() {
+        // Skip the first command, `cargo fmt`, which builds nothing.
         for line in lines(true, false).iter().skip(1) {
             assert!(line.contains("--exclude tributary-torch"), "{line}");
         }

@@ -43,6 +43,7 @@ fn checked_files<'a>(all: &'a str, unchecked: &str) -> Vec<&'a str> {
     all.lines().filter(|file| !unchecked.lines().any(|line| line == *file)).collect()
 }
 
+/// Whether a file is outside every `tests` directory.
 fn is_source(file: &str) -> bool {
     !file.split('/').any(|part| part == "tests")
 }

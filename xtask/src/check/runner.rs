@@ -1,7 +1,7 @@
 //! Runs tests in parallel batches and reports the slowest.
 //!
-//! Each batch uses one thread, so the time between two output lines is the duration of one test. While one batch waits,
-//! another can use its core.
+//! Each batch uses one thread, so the time between two output lines is the duration of one test. There are more workers
+//! than cores, so that a core stays busy while a test sleeps or waits for I/O.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader};

@@ -43,7 +43,7 @@ struct Dependency {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Selection {
     /// Crates whose tests all run. The end-to-end crate is never among them: it depends on nearly every crate, and its
-    /// federations take longer than all other tests together.
+    /// tests, which start whole federations, take longer than all other tests together.
     pub(super) crates: BTreeSet<String>,
     /// Modules of the end-to-end crate that run.
     pub(super) end_to_end: BTreeSet<String>,
@@ -187,6 +187,7 @@ mod tests {
     #[test]
     fn a_changed_build_file_selects_every_crate() {
         for file in ["Cargo.lock", "Cargo.toml", ".cargo/config.toml"] {
+            // All seven crates except the end-to-end crate are selected.
             assert_eq!(crates(&[file]).len(), 6, "{file}");
         }
     }

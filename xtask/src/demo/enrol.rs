@@ -8,7 +8,7 @@ use super::DemoContext;
 /// Policy edit that turns approvals off, because the demo runs unattended.
 const APPROVAL: (&str, &str) = ("required = true", "required = false");
 
-/// Sets up the aggregator, enrols every agency and starts everything.
+/// Sets up the aggregator, enrols every agency and starts the aggregator and the nodes.
 pub fn run(context: &DemoContext<'_>) -> Result<Federation> {
     let (out, job, trainer) = (context.out, context.job, context.args.trainer.name());
     let mut federation =

@@ -1,5 +1,5 @@
-//! Tests the demo's orchestration with mock scripts (stand-ins) that imitate the command lines and files of the three
-//! programs. Processes, signals, ports and logs are real.
+//! Tests the demo's orchestration with mock scripts (stand-ins) that imitate the command lines and files of
+//! `aggregator`, `agency-node` and `simulate`. Processes, signals, ports and logs are real.
 
 use std::fs;
 use std::process::Command;
@@ -111,7 +111,7 @@ fn a_whole_run_enrols_trains_kills_restarts_and_reports() {
     assert_eq!(count("enrolled"), 5, "{notes}");
     assert_eq!(count("dataset flights"), 5, "{notes}");
     assert_eq!(count("pinned"), 5, "{notes}");
-    // Five nodes start six times and shut down cleanly five times, because one is killed and restarted.
+    // Five nodes start six times and shut down cleanly five times, because the node of `dl` is killed and restarted.
     assert_eq!(notes.lines().filter(|line| is_node_event(line, "up")).count(), 6, "{notes}");
     assert_eq!(count("node dl up"), 2, "{notes}");
     assert_eq!(notes.lines().filter(|line| is_node_event(line, "down")).count(), 5, "{notes}");
@@ -119,6 +119,7 @@ fn a_whole_run_enrols_trains_kills_restarts_and_reports() {
     let timings = fs::read_to_string(fixture.out.path("timings.json")).unwrap();
     let timings: BTreeMap<String, f64> = serde_json::from_str(&timings).unwrap();
     assert!(timings.contains_key("enrol") && timings.contains_key("train"));
+    // These data directories hold private keys, so the demo must delete them.
     for secret in ["aggregator", "nodes"] {
         assert!(!fixture.out.path(secret).exists(), "{secret} is left behind");
     }

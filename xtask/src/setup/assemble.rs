@@ -1,8 +1,8 @@
 //! Assembles libtorch 2.13.0 for the CPU from Python wheels.
 //!
 //! The CUDA libraries of the `torch` wheel are left out, because `torch-sys` links every one that it finds. The wheel's
-//! own `libtorch.so` pulls them in, so an empty `libtorch.so` that links only the CPU libraries takes its place. This
-//! module is independent of the repository's layout.
+//! own `libtorch.so` depends on those libraries, so an empty `libtorch.so` that links only the CPU libraries takes its
+//! place. This module is independent of the repository's layout.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -17,7 +17,9 @@ use crate::table::cells::TypedRow;
 /// Builds a dataset row by row.
 pub(super) struct Builder {
     dataset: Dataset,
+    /// Groups the records by person, if there is a person column.
     grouping: Option<Grouping>,
+    /// Groups the token windows by source text, for a language model without a person column.
     texts: Option<WindowGrouping>,
     /// The holdout split key of each record, if there is a person column. It is computed here because person
     /// identifiers are not retained.

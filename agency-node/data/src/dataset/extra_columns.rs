@@ -106,6 +106,7 @@ mod tests {
         });
         let (data, skipped) = read.unwrap();
         let age = crate::source::Number::Finite;
+        // Each entry starts with its line number. Lines 3 (an unknown label) and 5 (too few cells) yield no record.
         let wanted = [(2, "Bern", age(30.0)), (4, "\u{fffd}", age(32.0)), (6, "", age(33.0))];
         assert_eq!(extra_cells, wanted.map(|(line, town, age)| (line, town.to_owned(), age)));
         // Invalid cells in the extra columns do not cause rows to be skipped.

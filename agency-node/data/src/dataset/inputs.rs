@@ -1,5 +1,5 @@
-//! Storage of plain inputs, which need no standardisation. Images and other wide rows are often mostly zeros, so a
-//! chunk is stored sparsely when at least half of its values are zero.
+//! Storage of *plain* inputs, which are scaled by their public bounds alone and need no standardisation. Images and
+//! other wide rows are often mostly zeros, so a chunk is stored sparsely when at least half of its values are zero.
 
 use std::ops::Range;
 
@@ -140,6 +140,7 @@ mod tests {
                 1 if i.is_multiple_of(9) => -0.0,
                 _ => 0.0,
             };
+            // A chunk holds at most 2^18 values, so these rows span more than two chunks.
             let count = 2 * (1 << 18) / width + 7;
             let mut inputs = Inputs::new(width);
             for row in 0..count {
@@ -153,6 +154,8 @@ mod tests {
                 inputs.add_bytes(row, &mut bytes);
                 let wanted = (0..width).flat_map(|i| value(row, i).to_bits().to_le_bytes());
                 assert!(bytes[1..].iter().copied().eq(wanted), "{width} {step}");
+                // The inputs from index 2 on are appended after one dense value and after three sparse columns, so
+                // input `i` lands at `i - 1` and `i + 1` respectively.
                 let (mut dense, mut sparse) = (vec![7.0], SparseRows::default());
                 found.write(2..width, &mut dense);
                 found.write_sparse(2..width, 3, &mut sparse);

@@ -52,8 +52,8 @@ impl Dataset {
 
     /// Reads a CSV file tolerantly, as a node must for a job: no cell can cause an error.
     ///
-    /// Only the header, the specification and the file itself can be rejected. [`Skipped`] describes how invalid cells
-    /// are handled. A table without a usable row gives an empty dataset.
+    /// Only an invalid header, an invalid specification or an unreadable file causes an error. [`Skipped`] describes
+    /// how invalid cells are handled. A table without a usable row gives an empty dataset.
     ///
     /// # Errors
     /// [`DataError::Io`], [`DataError::Empty`] (no header), [`DataError::MissingColumn`],

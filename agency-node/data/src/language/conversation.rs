@@ -89,7 +89,8 @@ impl ConversationEncoder {
     }
 
     /// Writes a conversation's `context + 1` token values to `out`. A conversation that is too long is truncated at the
-    /// end. If its first exchange alone is too long, the messages before the first assistant message are shortened too.
+    /// end. If the messages up to and including the first answer are already too long, the messages before the first
+    /// assistant message are shortened too.
     pub(crate) fn encode(
         &self,
         json: &[u8],
@@ -340,6 +341,7 @@ mod tests {
                 .tokenize(&[(ChatRole::User, "a"), (ChatRole::Assistant, answer)], &tokenizer)
         };
         assert_eq!(tokens("a").unwrap(), [(1, false), (2, false), (1, true), (2, true)]);
+        // As plain text, `<e>` is split into `<`, `e` and `>`, each of which becomes the unknown token 0.
         let as_plain_text = [(1, false), (2, false), (0, true), (0, true), (0, true), (2, true)];
         assert_eq!(tokens("<e>").unwrap(), as_plain_text);
     }
@@ -358,9 +360,9 @@ mod tests {
         );
         let image = r#"[{"role": "user", "content": [{"type": "image"}]}]"#;
         assert_eq!(parsed(image), Err(ConversationError::NotText));
-        let others = r#"[{"from": "human", "value": "a"}, {"role": "assistant", "content": [{"text": "b"}]}]"#;
+        let alternative_formats = r#"[{"from": "human", "value": "a"}, {"role": "assistant", "content": [{"text": "b"}]}]"#;
         let expected =
             vec![(ChatRole::User, "a".to_owned()), (ChatRole::Assistant, "b".to_owned())];
-        assert_eq!(parsed(others), Ok(expected));
+        assert_eq!(parsed(alternative_formats), Ok(expected));
     }
 }

@@ -24,7 +24,7 @@ impl Salt {
         Self(hash.finish())
     }
 
-    /// Returns a constant salt, for evaluations that must be comparable.
+    /// Returns a constant salt, so that evaluations of different models mask the same tokens.
     pub fn fixed() -> Self {
         Self([0; 32])
     }
@@ -233,6 +233,7 @@ mod tests {
     fn invalid_window_is_rejected_and_separators_are_never_targets() {
         let salt = Salt::fixed();
         let mask_row = |row: &[f32]| mask(row, 51, 0.15, &salt);
+        // The vocabulary has the tokens 0 to 50. The value -53 encodes 51 as an input-only token.
         for bad in [f32::NAN, f32::INFINITY, f32::NEG_INFINITY, 51.0, 0.5, -2.5, -53.0, PADDING] {
             let mut row = row(1);
             row[4] = bad;

@@ -1,7 +1,7 @@
 //! Encodes prompt and answer pairs. The prompt is input only, and the loss covers the answer.
 //!
-//! Special tokens are recognised only in the job's template; in a cell, their names are plain text. The tokens of a
-//! record depend only on that record's row of the table.
+//! Special tokens are recognised only in the job's template; in a cell, the name of a special token is treated as plain
+//! text. The tokens of a record depend only on that record's row of the table.
 
 use tributary_job::spec::{PromptPart, TextSpec};
 
@@ -100,8 +100,8 @@ impl AnswerEncoder {
         self.encode_prompt(row, self.max_cell_bytes(), tokenizer)
     }
 
-    /// Like [`Self::prompt_tokens`], with at most `max_bytes` of each cell. The text between two special tokens is
-    /// tokenized as a whole.
+    /// Like [`Self::prompt_tokens`], with at most `max_bytes` of each cell: its last bytes if `prefers_answer` is set,
+    /// and its first bytes otherwise. The text between two special tokens is tokenized as a whole.
     fn encode_prompt(
         &self,
         row: &Row,
@@ -268,6 +268,7 @@ pub(super) mod tests {
         assert_eq!((skipped.cut_prompts, skipped.cut_answers), (2, 2));
     }
 
+    /// These jobs set `prefers_answer`, which is the last argument of `read_with_truncation_rule`.
     #[test]
     fn jobs_before_manifest_version_13_truncate_the_prompt_first() {
         let table = "ask,answer\nabcdefgh,yes\nab,a long answer\nab,no\n";

@@ -235,6 +235,7 @@ mod tests {
         };
         assert_eq!(encode(&TokenizerSpec::Bytes, "aé"), (vec![97, 0xc3, 0xa9], 10));
         let listed = TokenizerSpec::Characters { characters: "ab\n".into() };
+        // The unlisted `é` gets the unknown-character token 3, and the separator is the line feed, token 2.
         assert_eq!(encode(&listed, "abéb"), (vec![0, 1, 3, 1], 2));
         assert_eq!(listed.vocabulary(), 4);
     }

@@ -1,7 +1,7 @@
 //! Mappings, which translate an agency's table to the one that a job describes: names, units, codes, dates, missing
 //! values, derived columns and a row filter.
 //!
-//! Agencies have different conventions, while a job is the same for all. The data's owner writes the mapping, and it
+//! Agencies have different conventions, while a job is the same for all. The data's owner writes the mapping, which
 //! never leaves the agency. A mapping transforms each row independently, so adding or removing a record affects no
 //! other and sensitivity bounds still hold. This module knows nothing about a job except its column names, and does no
 //! file access.
@@ -45,6 +45,7 @@ const MAX_MAPPING_BYTES: usize = 4 << 20;
 pub struct Mapping {
     format: Option<Format>,
     delimiter: Option<u8>,
+    /// The table's declared location within the file, such as a sheet or an archive member.
     part: Part,
     quoting: Option<Quoting>,
     folder_columns: Option<Vec<String>>,
@@ -245,7 +246,7 @@ impl Mapping {
         self.zone.clone().unwrap_or_default()
     }
 
-    /// Returns whether a rule or the row filter reads this timestamp column although no time zone is declared.
+    /// Returns whether a rule or the row filter reads the timestamp column `column` although no time zone is declared.
     pub fn lacks_time_zone(&self, column: &str) -> bool {
         let key = fold(column);
         let reads = |inputs: &[String]| inputs.iter().any(|input| fold(input) == key);

@@ -187,8 +187,9 @@ impl Rule {
         self.codes.is_some()
     }
 
-    /// Applies the rule to the cells of `row` at `positions` and writes the result to `out`, which is the output row
-    /// and a cell position in that row. Calls `on_unlisted` with a code that is not in the code table.
+    /// Applies the rule to the cells of `row` at `positions`, which hold the rule's input columns, and writes the
+    /// result to `out`, which is the output row and a cell position in that row. Calls `on_unlisted` with a code that
+    /// is not in the code table.
     pub(super) fn apply(
         &self,
         row: &Row,
@@ -207,11 +208,11 @@ impl Rule {
                         row.number_override(*position)
                     }
                 });
-                let is_number = self.codes.is_none() && self.date.is_none();
-                let converts = self.linear.is_some() || self.has_decimal_comma();
-                match number_override.filter(|_| is_number) {
-                    Some(Number::Missing) if converts => {}
-                    Some(Number::Finite(number)) if converts && !self.is_missing(cell) => {
+                let uses_number_override = self.codes.is_none() && self.date.is_none();
+                let converts_numbers = self.linear.is_some() || self.has_decimal_comma();
+                match number_override.filter(|_| uses_number_override) {
+                    Some(Number::Missing) if converts_numbers => {}
+                    Some(Number::Finite(number)) if converts_numbers && !self.is_missing(cell) => {
                         self.convert(Cell::Real(number), out, at);
                     }
                     number_override => {

@@ -78,6 +78,7 @@ fn encode(cell: CellValue, column: &Column) -> f64 {
     match (cell, column.bounds()) {
         (CellValue::Number(number), Some((min, max))) => number.max(min).min(max),
         (CellValue::Listed(index), _) => index as f64,
+        // A category that the column does not list gets the index after the last listed one.
         (CellValue::Other, _) => column.values().len() as f64,
         _ => f64::NAN,
     }

@@ -75,6 +75,7 @@ impl DecodedColumns {
                         counts
                     });
                 }
+                // Only the person column has no entry in `values`.
                 None => {
                     let mut scratch = Vec::new();
                     column.update(&mut self.person_keys, |at| {
@@ -136,8 +137,8 @@ impl DecodedColumns {
                 let value = column.codes.get(at).and_then(|code| values.get(*code as usize));
                 *cell = value.copied().unwrap_or(CellValue::Missing);
             }
-            let tables = matches.iter().map(|table| table.row(at));
-            persons.add(*person, (row.as_slice(), tables), sums, rng);
+            let row_matches = matches.iter().map(|table| table.row(at));
+            persons.add(*person, (row.as_slice(), row_matches), sums, rng);
         }
         row_persons.iter().filter(|person| person.is_identified).count() as u64
     }

@@ -103,8 +103,8 @@ fn select_columns(table: &mut dyn Table, spec: &QuerySpec) -> Result<usize, Data
     Ok(spec.columns.len())
 }
 
-/// The scan loop. It is not generic, because it would then be compiled in the caller's crate, and the daemons' crates
-/// are optimised for size rather than speed.
+/// The scan loop. It is not generic, because a generic function would be compiled in the caller's crate, and the
+/// daemons' crates are optimised for size rather than speed.
 fn scan(
     table: &mut dyn Table,
     spec: &QuerySpec,
@@ -117,6 +117,7 @@ fn scan(
         .ok_or_else(|| DataError::Malformed("the query has nothing to sum".to_owned()))?;
     let persons = spec.person.as_ref();
     let mut persons = persons.map(|person| Persons::new(person, spec, &sums, rng));
+    // A table that does not support batches yields none here, and is read by the row loop below.
     let (mut rows, mut skipped_rows) =
         batches::scan_batches(table, &mut cells, (&mut sums, persons.as_mut()), rng)?;
     let (mut row, mut scratch, mut row_matches) = (Row::default(), Vec::new(), Vec::new());

@@ -54,7 +54,7 @@ impl Persons {
     }
 
     /// Looks up or registers a person. Rows without an identifier are assigned to a placeholder person. They contribute
-    /// nothing, but take as long to process as other rows.
+    /// nothing, but take as long to process as other rows, so that timing does not reveal them.
     #[inline]
     pub(super) fn find(&mut self, person_key: Option<PersonKey>) -> PersonRef {
         let (is_identified, person_key) =

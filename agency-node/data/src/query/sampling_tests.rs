@@ -1,7 +1,8 @@
 //! Tests that per-person row sampling is bounded, uniform and independent of other persons.
 //!
 //! Sums are fixed-point numbers with a step of 1/4, so counts are scaled by 4 and squared norms by 16. Test rows have
-//! the columns `who,port,x,y`.
+//! the columns `who,port,x,y`, where `who` identifies the person. A sampling key seeds the choice of each person's
+//! rows.
 
 use proptest::prelude::*;
 use tributary_job::Version;
@@ -84,7 +85,7 @@ fn sampling_is_uniform_over_rows_or_distinct_cells() {
         // row.
         let at = match sums[..] {
             [8, 4, -4] => 3,
-            // Subtract the contribution of person q, whose scaled `x` is -1 in every row.
+            // Person q always adds -4 to the sum of `x`, so p's rows 0, 1 and 2 give the sums -8, -4 and 0.
             [8, 0, x] => ((x + 8) / 4) as usize,
             _ => panic!("{sums:?}"),
         };
@@ -156,6 +157,7 @@ fn distinct_person_count_is_weighted_when_rows_are_also_counted() {
     let spec = QuerySpec { groups: Vec::new(), ..person_level_query(16, tables) }
         .with_person_weights(Version::NEWEST);
     let found = sums_with_key(&spec, &["p,a,1,0"].repeat(20), 1);
+    // Of the person's 20 rows, 16 are counted. The distinct-person count has the weight 8, half of the row limit.
     assert_eq!(found, [4 * 16, 4 * 8]);
     assert_eq!(squared_distance(&found, &[0, 0]), 16 * spec.norm_squared(Version::NEWEST));
 }

@@ -69,6 +69,7 @@ mod tests {
             days: None,
         };
         let numbers = Kind::Numbers { min: -2.5, max: 1.0, values: Some(vec![-2.5, 1.0]) };
+        // The column `long` has four distinct values, more than `LIMITS` allows, so they are not listed.
         let long = Kind::Numbers { min: 1.0, max: 4.0, values: None };
         let mixed = Kind::Texts {
             values: Some(["1", "2", "x"].map(str::to_owned).to_vec()),
@@ -159,6 +160,7 @@ mod tests {
             (["\"1E2\"", "\"100\""], true),
             (["\"1.10\"", "\"1.1\""], true),
             (["\"100\"", "\"1.5\""], false),
+            // 2^53 + 1 and 2^53 are the same number in f64.
             (["9007199254740993", "9007199254740992"], true),
             (["1.10", "1.1"], false),
         ] {

@@ -50,8 +50,8 @@ pub(super) fn query_with_tables(tables: Vec<Tally>) -> QuerySpec {
     }
 }
 
-/// Returns the sums over rows `who,port,x,y` in fixed point with 4 steps per unit, which represents all values of these
-/// tests exactly.
+/// Returns the sums over rows `who,port,x,y` in fixed point, where 4 grid steps represent the value 1. This grid
+/// represents all values of these tests exactly.
 fn sums(spec: &QuerySpec, rows: &[&str]) -> Vec<i64> {
     sums_with_key(spec, rows, 1)
 }
@@ -97,6 +97,7 @@ fn row_adds_the_requested_measures_to_its_group() {
 fn cell_decoding_is_independent_of_earlier_rows() {
     let spec = query_with_tables(vec![row_count_tally()]);
     let (mut bad, mut text) = (Row::default(), Row::default());
+    // The rows have the line numbers 1 and 2, and three cells each.
     bad.start(1, 3);
     bad.set_real(0, f64::NAN);
     text.start(2, 3);
@@ -282,6 +283,7 @@ fn unreadable_rows_are_skipped_and_missing_columns_are_errors() {
         let mut table = CsvTable::with_dialect(text, CsvDialect::default(), None).unwrap();
         compute_sums(&mut table, &spec, Grid::finest(1 << 60), &mut ChaCha20Rng::from_seed([1; 32]))
     };
+    // The short row and the row with invalid UTF-8 are skipped. The other two rows add 4 grid steps each.
     let found = read(b"port,x,y\na,1,1\na,1\n\xff,1,1\nb,many,1\n").unwrap();
     let clamped = Vec::new();
     assert_eq!(

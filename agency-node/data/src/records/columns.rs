@@ -103,6 +103,7 @@ mod tests {
 
     #[test]
     fn columns_have_mapped_names_and_report_their_ranges() {
+        // The last row has only one cell, so it is unreadable and ignored.
         let table = "age ,sex\n31,f\n,m\nlots,f\n17,f\n1\n";
         let (_dir, plain) = records("t.csv", table, None);
         assert_eq!(plain.columns().unwrap(), Some(names(&["age", "sex"])));

@@ -85,13 +85,13 @@ impl Records {
         // Ignore a defective row if the table has no fixed columns (JSON lines), because an invalid JSON line does not
         // affect the survey of the other lines.
         let first_defect = first_defect.filter(|_| table.names().is_some());
-        let found = survey.map(|survey| match first_defect {
+        let survey_findings = survey.map(|survey| match first_defect {
             Some(error) => Err(with_path(error)),
             None if survey.needs_other_columns(is_input) => self.survey(),
             None => Ok(survey.finish(table.notes())),
         });
-        let changed_columns = match found {
-            Some(Ok(found)) => self.changed_columns(&found, is_input),
+        let changed_columns = match survey_findings {
+            Some(Ok(survey_findings)) => self.changed_columns(&survey_findings, is_input),
             // The report already includes the unreadable row.
             Some(Err(_)) | None => Vec::new(),
         };
@@ -112,6 +112,7 @@ struct Observations {
 struct ObservedTable<'a> {
     table: &'a mut dyn Table,
     observations: &'a mut Observations,
+    /// The mapping's codes for missing values.
     missing: &'a [String],
 }
 

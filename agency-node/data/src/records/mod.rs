@@ -1,4 +1,5 @@
-//! Access to a dataset's records: a source combined with a mapping.
+//! Access to a dataset's records: a source combined with a mapping, which translates the agency's column names, codes
+//! and units.
 //!
 //! This module opens tables and is independent of privacy budgets, peers and database drivers; callers supply a
 //! database as an [`Origin`]. Whether a table can be opened must not depend on any cell: see [`crate::source`].

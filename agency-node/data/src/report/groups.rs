@@ -18,7 +18,7 @@ pub struct GroupReport {
     pub column: String,
     /// The name and row count of each group.
     pub groups: Vec<(String, u64)>,
-    /// Number of rows in no group.
+    /// Number of rows in no group, including those counted in `missing`.
     pub other: u64,
     /// Number of rows that are in no group because the attribute is missing.
     pub missing: u64,
@@ -37,7 +37,8 @@ impl GroupReport {
         columns.iter().map(report).collect()
     }
 
-    /// Counts a row in the given group of the column.
+    /// Counts a row in the given group of the column. A `group` beyond the last index of `groups` means that the row is
+    /// in no group.
     pub(super) fn add(&mut self, column: &GroupColumn<'_>, group: u8, row: &Row) {
         if let Some((_, rows)) = self.groups.get_mut(usize::from(group)) {
             *rows += 1;

@@ -141,10 +141,10 @@ impl Report {
         let groups = GroupReport::for_all_attributes(columns.groups());
         let mut report = Self { labels: label_values(spec), groups, ..Self::default() };
         // In a selected row, the label and the person identifier precede the features.
-        let first = usize::from(spec.has_label()) + usize::from(spec.person_column.is_some());
+        let first_feature_position = usize::from(spec.has_label()) + usize::from(spec.person_column.is_some());
         // A numeric label has bounds, like a feature.
         let label = label_as_feature(&spec.label);
-        let mut features = feature_counters(&spec.features, first);
+        let mut features = feature_counters(&spec.features, first_feature_position);
         features.extend(feature_counters(label.as_slice(), 0));
         let mut grouping =
             spec.person_column.as_ref().map(|_| Grouping::new(spec.records_per_person()));
@@ -229,6 +229,7 @@ struct FeatureCounter<'a> {
     spec: &'a FeatureSpec,
     /// The positions of the feature's cells in a row.
     positions: std::ops::Range<usize>,
+    /// The category values that the job lists. It is empty for a numeric feature.
     listed: ValueIndex,
     report: ColumnReport,
 }

@@ -157,6 +157,7 @@ mod tests {
             let mut table = CsvTable::new(text.as_bytes(), b';').unwrap();
             Report::from_query(&mut table, &spec).unwrap().remarks()
         };
+        // `3/4/2020` is invalid because its day and month are ambiguous. `NA` is missing and does not count.
         let found = report("weight;port;day\n3.5;JFK;3/4/2020\n3.5;JFK;2020-03-04\n1;JFK;NA\n");
         assert_eq!(found, ["day: 50 % derived from dates that cannot be read"]);
         assert!(report("weight;port;day\n3.5;JFK;31.1.2020\n3;JFK;\n").is_empty());
@@ -164,6 +165,8 @@ mod tests {
 
     #[test]
     fn query_report_warns_about_clamped_numbers() {
+        // The exponents `[1, 0]` request the plain sum of `weight`. Two of its three values are outside the bounds of 0
+        // to 9.
         let moments = vec![Moments { columns: vec!["weight".into()], products: vec![[1, 0]] }];
         let mean = vec![Tally { moments, ..Tally::default() }];
         let found = remarks_with_tallies(mean, "weight;port\n3.5;JFK\n-1;LGA\n12;EWR\n;EWR\n");

@@ -51,6 +51,7 @@ fn report_counts_all_defects_and_keeps_the_first_error() {
         !without_codes.contains("secret") && !without_codes.contains("maybe"),
         "{without_codes}"
     );
+    // Two of the seven cells of `age` are out of bounds.
     assert!(without_codes.contains("29 % out of the job's bounds"), "{without_codes}");
     let with_codes = report.display(true).to_string();
     assert!(with_codes.contains("\"secret\"") && with_codes.contains("\"maybe\""), "{with_codes}");

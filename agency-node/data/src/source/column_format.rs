@@ -74,14 +74,14 @@ impl ColumnFormat {
         let (Cell::Text(text), None) = (row.cell(at), row.number_override(at)) else { return };
         let Ok(text) = std::str::from_utf8(text) else { return };
         // A cell that the format does not affect stays untouched, so that it is read exactly as without a format.
-        let differs = |number: &f64| parse_amount(text.as_bytes()) != Some(*number);
+        let differs_from_default = |number: &f64| parse_amount(text.as_bytes()) != Some(*number);
         let number = match self.decimal {
             Some(',') if text.is_ascii() => {
                 text.contains(['.', ',']).then(|| parse_with_decimal_comma(text))
             }
-            Some(',') => Some(parse_with_decimal_comma(text).filter(differs)),
+            Some(',') => Some(parse_with_decimal_comma(text).filter(differs_from_default)),
             Some(_) if text.is_ascii() && !text.contains(',') => None,
-            Some(_) => Some(parse_with_decimal_point(text).filter(differs)),
+            Some(_) => Some(parse_with_decimal_point(text).filter(differs_from_default)),
             None => None,
         };
         // Keep the text, because a job may list it as a category.

@@ -218,6 +218,7 @@ mod tests {
 
     #[test]
     fn dos_code_page_is_distinguished_from_windows_1252() {
+        // The first list has German words in an MS-DOS code page, and the second has texts in Windows-1252.
         for text in [&b"M\x81ller"[..], b"Stra\xe1e in K\x94ln", b"J\x84ger"] {
             assert!(looks_like_dos(text), "{text:?}");
         }

@@ -67,7 +67,8 @@ fn json(records: &[Record]) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// Writes several row groups, with null cells and an unselected column.
+/// Writes the records as Parquet in row groups of seven, with null cells and with two columns that `spec` does not use
+/// (`extra.note` and `flag`). In the code, `levels` are Parquet definition levels, which mark null cells.
 pub(crate) fn parquet(path: &Path, records: &[Record]) {
     let schema = "message t { required int64 who; optional double age; optional binary site (UTF8); \
                   optional group extra { optional int32 note; } optional double dose; \
@@ -120,7 +121,8 @@ pub(crate) fn parquet(path: &Path, records: &[Record]) {
     writer.close().unwrap();
 }
 
-/// Returns the dataset as a job sees it: the bits of its inputs and labels, their values, and each person's rows.
+/// Returns the dataset as a job sees it: its inputs and labels as bit patterns, the same values as floats, and each
+/// person's rows.
 fn job_view(data: &Dataset) -> (Vec<u32>, Vec<f32>, Vec<Vec<u32>>) {
     let rows: Vec<u32> = (0..data.len() as u32).collect();
     let norm = Normalisation { mean: vec![0.25], inverse_sd: vec![3.0] };
@@ -232,10 +234,13 @@ fn invalid_json_line_is_skipped_or_reported_with_its_number() {
         Dataset::read_table_tolerant(&mut table, &spec(), &Assets::none()).unwrap()
     };
     let (data, skipped) = read(&text);
+    // The array, the duplicate key, the trailing bracket and the truncated object are malformed. `deep` is valid JSON
+    // but has no label.
     assert_eq!((data.len(), skipped.malformed, skipped.unknown_labels), (2, 4, 1));
     let mut table = JsonLines::new(text.as_bytes());
     let error = Dataset::read_table(&mut table, &spec(), &Assets::none()).unwrap_err();
     assert!(error.to_string().contains("line 2"), "{error}");
+    // The message must not quote the invalid line, `[1]`.
     assert!(!error.to_string().contains('['), "{error}");
     // The set of keys depends on the records, so a column that no row has must not cause an error.
     let (empty_data, skipped) = read("{\"x\":1}\n");

@@ -50,8 +50,8 @@ impl Zone {
         instant.saturating_add(local.map_or(0, |local| i64::from(local.ut_offset())))
     }
 
-    /// Returns the zone's transitions within a range, as (first instant, UTC offset in seconds). The list is empty for
-    /// UTC.
+    /// Returns the zone's UTC offset at the start of a range and after each transition within it, as (first instant,
+    /// offset in seconds). The list is empty for UTC.
     pub(crate) fn offsets(&self, instants: Range<i64>) -> Vec<(i64, i64)> {
         let Some(zone) = &self.0 else { return Vec::new() };
         let offset = |instant: i64| self.local_seconds(instant) - instant;
@@ -67,11 +67,11 @@ impl Zone {
             listed_transitions.filter(|at| instants.contains(at)).chain(days).collect();
         probes.sort_unstable();
         let mut offsets = vec![(instants.start, offset(instants.start))];
-        for (before, now) in probes.iter().zip(probes.iter().skip(1)) {
-            let new_offset = offset(*now);
+        for (previous_probe, probe) in probes.iter().zip(probes.iter().skip(1)) {
+            let new_offset = offset(*probe);
             if offsets.last().is_some_and(|(_, last)| *last != new_offset) {
                 offsets
-                    .push((first_where(*before..*now, |at| offset(at) == new_offset), new_offset));
+                    .push((first_where(*previous_probe..*probe, |at| offset(at) == new_offset), new_offset));
             }
         }
         offsets

@@ -118,9 +118,9 @@ pub struct Skipped {
     pub missing_person_ids: u64,
     /// Number of rows skipped because their text is empty.
     pub empty_texts: u64,
-    /// Rows whose prompt was shortened to fit the context.
+    /// Number of rows whose prompt was truncated to fit the context length.
     pub cut_prompts: u64,
-    /// Rows whose answer or conversation was truncated to fit the context length.
+    /// Number of rows whose answer or conversation was truncated to fit the context length.
     pub cut_answers: u64,
     /// Number of rows skipped because their messages are not a usable conversation.
     pub malformed_conversations: u64,

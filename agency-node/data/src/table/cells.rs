@@ -17,7 +17,8 @@ pub(crate) struct TypedRow {
     pub numerics: Vec<Option<f32>>,
     /// Inputs that are scaled by public bounds alone, 0 where missing.
     pub plain: Vec<f32>,
-    /// Index of the listed value per category feature; `None` is unlisted or missing.
+    /// For each categorical feature, the index of its value in the job's list of values, or `None` if the value is
+    /// unlisted or missing.
     pub categories: Vec<Option<u32>>,
     /// The indices of the category features whose value is unlisted.
     pub unlisted: Vec<u32>,

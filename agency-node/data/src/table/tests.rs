@@ -127,6 +127,7 @@ fn blocks_and_unit_numerics_are_scaled_by_their_bounds_in_the_order_of_the_featu
     let error = read(text.as_bytes(), &spec, |cells| rows.push(cells.clone())).unwrap_err();
     assert!(matches!(&error, DataError::Number { line: 4, column } if column == "p1"), "{error}");
     assert_eq!((rows[0].label, rows[1].label), (2, 0));
+    // `plain` holds p0, p1 and p2 scaled to `[0, 1]`, followed by the dose scaled to `[-1, 1]`.
     assert_eq!(rows[0].plain, [0.2, 0.0, 1.0, 0.5]);
     assert_eq!(
         rows[1].plain,

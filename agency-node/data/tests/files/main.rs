@@ -14,7 +14,7 @@ use tributary_data::source::{self, CsvDialect, Layout, Row};
 use self::writers::{gzip, workbook, zip};
 
 /// Reads a file as a node does when a dataset is registered. Returns the table with `|` between rows and `,` between
-/// cells, or the error message.
+/// cells, or the error message. For a format without a header, only the column `a` is read.
 fn read(name: &str, content: &[u8], mapping: &str) -> Result<String, String> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join(name);
@@ -134,6 +134,7 @@ fn corrupt_archive_never_yields_different_rows() {
 
 #[test]
 fn files_that_expand_too_far_are_refused() {
+    // 8,300 lines of 4 KiB exceed the 32 MiB up to which any compression ratio is accepted.
     let long =
         [b"a\n".as_slice(), &[[b'7'; 4095].as_slice(), b"\n"].concat().repeat(8300)].concat();
     assert_refused(
@@ -194,6 +195,7 @@ fn sheet_header_is_detected_or_lines_above_is_required() {
     ] {
         assert_eq!(read("t.xlsx", &sheet(text), "").unwrap(), expected);
     }
+    // In these sheets, the header row cannot be identified with certainty.
     for text in [
         "Person,,Lab,|age,sex,ph,na|1,m,7,140",
         "1,2,3|4,5,6",

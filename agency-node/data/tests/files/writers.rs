@@ -22,7 +22,8 @@ pub fn zip<N: AsRef<str>, C: AsRef<[u8]>>(members: &[(N, C)]) -> Vec<u8> {
     writer.finish().unwrap().into_inner()
 }
 
-/// A workbook of named sheets. A cell that Rust parses as a finite number is stored as one, unless it starts with `'`.
+/// A workbook of named sheets. A cell that Rust parses as a finite number is stored as a number, unless it starts with
+/// `'`.
 pub fn workbook(sheets: &[(&str, Vec<Vec<String>>)]) -> Vec<u8> {
     const RELATION: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
     let cell = |text: &String| match text.parse::<f64>() {

@@ -97,8 +97,8 @@ pub struct Row {
 impl Row {
     pub const NAMES: [&'static str; 4] = ["port", "x", "dose", "note"];
 
-    pub fn typical(kind: &Kind, has_commas: bool, random: &mut CaseGenerator) -> Self {
-        let dose = if has_commas { random.choose(&["2,5", "3"]) } else { "3" };
+    pub fn typical(kind: &Kind, dose_has_decimal_commas: bool, random: &mut CaseGenerator) -> Self {
+        let dose = if dose_has_decimal_commas { random.choose(&["2,5", "3"]) } else { "3" };
         Self {
             port: random.choose(&["a", "b"]),
             x: random.choose(kind.cells),

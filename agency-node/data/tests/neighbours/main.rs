@@ -181,13 +181,14 @@ impl Outcome {
         let registered = || {
             register(&path, &owner_mapping).map(|mapping| (Vectors::read(&path, &mapping), mapping))
         };
-        let has_commas = random.below(3) == 0;
+        let dose_has_decimal_commas = random.below(3) == 0;
         let mut rows: Vec<Row> =
-            (0..size).map(|_| Row::typical(kind, has_commas, random)).collect();
+            (0..size).map(|_| Row::typical(kind, dose_has_decimal_commas, random)).collect();
         write(&rows);
         let mut before = registered();
         let first_mapping = before.as_ref().map(|(_, mapping)| mapping.clone());
-        // Repeating one conflicting cell moves the table across the thresholds of format inference.
+        // Repeating one cell that conflicts with the column's format moves the table across the thresholds of format
+        // inference.
         let repeated = random.choose(kind.conflicting_cells);
         for step in 0..STEPS {
             let text = if step + 1 < STEPS { repeated } else { random.choose(&OUTLIER_CELLS) };
@@ -215,7 +216,7 @@ impl Outcome {
         let changed_kind =
             KINDS.iter().find(|changed_kind| changed_kind.name == kind.changes_to).unwrap();
         let mut rows: Vec<Row> =
-            (0..size).map(|_| Row::typical(changed_kind, has_commas, random)).collect();
+            (0..size).map(|_| Row::typical(changed_kind, dose_has_decimal_commas, random)).collect();
         write(&rows);
         // Compare the re-exported file, read with the originally stored format, with and without one more row.
         let (before, row) = (

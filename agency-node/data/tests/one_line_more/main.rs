@@ -243,6 +243,7 @@ fn distance(a: &[i64], b: &[i64]) -> u64 {
 /// The results for the tables of one writer.
 #[derive(Debug, Default)]
 struct Outcome {
+    /// The number of tables that registration accepted.
     registered: u64,
     /// The largest squared change that an added line caused in the sums.
     max_squared_distance: u64,
@@ -338,8 +339,11 @@ fn two_stray_quotes_absorb_no_rows_if_every_text_is_quoted() {
         let others = row("fine", "1").repeat(between);
         fs::write(&path, registered_content.clone() + first + &others + last + &row("ok", "0"))
             .unwrap();
+        // The 40 original rows, the rows between the stray quotes and the final row count. The two malformed lines do
+        // not.
         assert_eq!(rows(&path, &mapping), 40 + between as u64 + 1, "{between}");
     }
+    // A correctly quoted text whose lines imitate rows counts as one row.
     let crafted = row(&"Regards, Joe\n\"\"so\"\",\"\"1\"\"\n1,\"\"\"\"\n".repeat(9), "1");
     fs::write(&path, registered_content + &crafted).unwrap();
     assert_eq!(rows(&path, &mapping), 41);
@@ -361,6 +365,8 @@ fn adversarial_text_cannot_inject_extra_rows() {
     let byte_swapped_row: String =
         "\"fine\",\"1\"\n".chars().map(|c| char::from_u32((c as u32) << 8).unwrap()).collect();
     let lines = "\"she wrote:\n".to_owned() + &"fine,1\n".repeat(300) + "bye\",\"1\"\n";
+    // The second byte of U+0A15 in UTF-16LE is 0x0A, so a reader that is off by one byte sees a line feed, followed by
+    // rows.
     let byte_swapped_cell = format!("\"\u{a15}{}\",\"1\"\n", byte_swapped_row.repeat(300));
     for (encode, extra) in
         [(utf8 as fn(&str) -> Vec<u8>, &lines), (utf16, &lines), (utf16, &byte_swapped_cell)]

@@ -187,6 +187,7 @@ fn integers_rewritten_as_decimals_are_read_unchanged() {
     let squared_sensitivity = query().norm_squared(Version::NEWEST);
     let hashing_mapping = "[columns.x]\nexpr = \"part(x, 9)\"\n";
     // The cases cover files that already have decimals in another column, and files that have none.
+    // `zero_fraction` is the suffix that an integer gets when it is written as a decimal.
     for (separator, dose, zero_fraction) in [
         (";", "12,5", ",0"),
         (";", "12", ",0"),
@@ -210,7 +211,7 @@ fn integers_rewritten_as_decimals_are_read_unchanged() {
                 let outlier = if is_changed { line("", "a", dose) } else { String::new() };
                 fs::write(path, line("x", "port", "dose") + &rows + &outlier).unwrap();
             };
-            // The row may also be removed, which turns the other values into integers.
+            // The row with the missing value may also be removed, which turns the other values into integers.
             for is_removal in [false, true] {
                 let squared_distance =
                     squared_change_of_sums(path, owner_mapping, &query(), |is_changed| {
@@ -349,7 +350,8 @@ fn schema_change_in_one_file_leaves_the_folder_readable() {
 fn file_without_a_column_leaves_the_folder_readable() {
     let folder = tempfile::tempdir().unwrap();
     let squared_sensitivity = query().norm_squared(Version::NEWEST);
-    // Values at the bounds and their midpoint need no rounding, so the row order does not matter.
+    // Values at the bounds of `x` (0 and 8) and at their midpoint need no randomised rounding, so the row order does
+    // not matter.
     let x = |rows: i64| Cells::Whole((0..rows).map(|row| row % 3 * 4).collect());
     // The new file sorts before the others in one case, and after them in the other.
     for name in ["0.parquet", "9.parquet"] {

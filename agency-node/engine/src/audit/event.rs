@@ -25,7 +25,7 @@ pub enum Event {
         /// The user who ran the command.
         by: String,
     },
-    /// The daemon has started and read its policy.
+    /// The daemon has read its policy, at startup or after the policy file changed.
     PolicyLoaded {
         /// Version of the software.
         version: String,

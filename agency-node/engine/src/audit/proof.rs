@@ -11,7 +11,7 @@ use crate::consent::{Passkey, SignedApproval};
 pub struct PasskeyProof {
     /// The approval statement and its WebAuthn assertion.
     pub approval: SignedApproval,
-    /// The public key of the passkey. The audit event contains its fingerprint.
+    /// The public key of the passkey. The audit event contains this key's fingerprint.
     pub passkey: Passkey,
 }
 

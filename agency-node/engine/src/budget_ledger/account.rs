@@ -67,12 +67,12 @@ impl BudgetAccount {
         self.open.values().map(Reservation::reserved).fold(self.settled, Spent::plus)
     }
 
-    /// Like [`Self::charged`], but omits the charges of some open jobs in `jobs`. When another ledger is absorbed, its
-    /// new spending is computed as its total minus this result. For some jobs, `later total - earlier total` does not
-    /// bound the cost of the releases in between; omitting such a job here makes its whole later total count as new. In
-    /// Gaussian DP, every open job in `jobs` is omitted. In Renyi DP, a job is omitted only if it is charged the
-    /// maximum of its costs on two disjoint parts of the data: the more expensive part may change later, so the
-    /// difference between two totals bounds neither part.
+    /// Like [`Self::charged`], but omits the charges of some open jobs in `jobs`. When another ledger is absorbed
+    /// (merged into this one), that ledger's new spending is computed as its total minus this result. For some jobs,
+    /// `later total - earlier total` does not bound the cost of the releases in between; omitting such a job here makes
+    /// its whole later total count as new. In Gaussian DP, every open job in `jobs` is omitted. In Renyi DP, a job is
+    /// omitted only if it is charged the maximum of its costs on two disjoint parts of the data: the more expensive
+    /// part may change later, so the difference between two totals bounds neither part.
     pub(super) fn charged_without(&self, jobs: &BTreeSet<String>) -> Spent {
         let sum = |is_included: &dyn Fn(&String, &Reservation) -> bool| {
             let open = self.open.iter().filter(|(job, open)| is_included(job, open));
@@ -228,7 +228,7 @@ impl BudgetAccount {
         if rdp == 0.0 || covered { Ok(()) } else { Err(self.exhausted_error(dataset, additional)) }
     }
 
-    /// Marks a charged attempt as sent. Fails if it is not charged with this payload or is already marked.
+    /// Marks a charged attempt as sent. Fails if the attempt was not charged with this payload or is already marked.
     pub(super) fn mark_sent(
         &mut self,
         job: &str,

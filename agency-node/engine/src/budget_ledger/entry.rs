@@ -45,7 +45,8 @@ pub enum BudgetEntry {
         unprotected: Vec<String>,
         /// The head (length and last hash) of the other ledger, up to which its spending is absorbed.
         until: Head,
-        /// The part of this spending that belongs to each study or project, by study hash or project key.
+        /// The part of this spending that belongs to each study or project, keyed by the study's hash or by the result
+        /// of `project_key`.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         studies: BTreeMap<String, StudyCost>,
     },

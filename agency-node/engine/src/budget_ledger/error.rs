@@ -193,7 +193,7 @@ pub enum MergeError {
          budgets cannot be merged. Retire one of the datasets (`agency-node dataset retire`)"
     )]
     DifferentUnits(ProtectedUnit, ProtectedUnit),
-    /// The merged terms in a `Joined` ledger entry are weaker than those of one of the accounts.
+    /// The limits in a `Joined` ledger entry, which records a merge, are less strict than those of one of the accounts.
     #[error("the merged budget's limits are weaker than those of one of the original budgets")]
     LooserTerms,
 }

@@ -137,7 +137,8 @@ impl BudgetAccount {
         self.budget_fraction(cost, &self.baseline_spending())
     }
 
-    /// Returns zero spending, except that exhausted Gaussian accounting stays exhausted.
+    /// Returns zero spending. However, if the account has exceeded its Gaussian limit, the Gaussian part is `UNPRICED`,
+    /// so that only Renyi accounting applies.
     pub(super) fn baseline_spending(&self) -> Spent {
         let limit = self.limit.gaussian;
         let is_exhausted = limit.is_some_and(|limit| self.settled.gaussian > limit.mu_squared);
@@ -151,6 +152,7 @@ impl BudgetAccount {
         } else {
             0
         };
+        // `runs` is limited only by epsilon so far. Reduce it until the runs' costs in delta fit too.
         let consumed_delta = self.delta_terms();
         largest_fitting(runs, |runs| {
             let total_over_runs = |per_run: f64| per_run * f64::from(runs);

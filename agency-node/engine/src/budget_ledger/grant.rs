@@ -1,7 +1,8 @@
 //! A job's maximum privacy cost, and its grant: the terms on which a budget account reserves that cost. A grant lists
 //! each kind of release (invocation of the privacy mechanism), the number of releases, and their privacy cost (price).
 //!
-//! This module uses only the public parameters of the job's plan. It is independent of accounts and ledger entries.
+//! This module uses only the public parameters of the job's plan. It is independent of an account's spending and of
+//! ledger entries.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The spending history of accounts, by day and by job. It is only displayed; no decision depends on it.
+//! The spending history of privacy budgets (accounts), by day and by job. It is only displayed; no decision depends on
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

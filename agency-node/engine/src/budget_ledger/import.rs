@@ -70,6 +70,7 @@ impl BudgetLedger {
                 additive: (delta_terms.additive - counted_delta.additive).max(0.0),
                 distance: (delta_terms.distance - counted_delta.distance).max(0.0),
             };
+            // `unprotected` lists the jobs that ran without differential privacy.
             let is_new = |job: &&String| {
                 prefix_account
                     .is_none_or(|prefix_account| !prefix_account.unprotected.contains(*job))
@@ -98,7 +99,7 @@ impl BudgetLedger {
                     local_account.limit.gaussian.map(|limit| match &account.limit.gaussian {
                         Some(other_limit) if limit.bounds(other_limit) => gaussian,
                         // The other account's Gaussian costs are absent, or are not valid upper bounds under this
-                        // account's terms.
+                        // account's terms. `UNPRICED` is a cost that exceeds every budget limit.
                         _ => UNPRICED,
                     })
                 };

@@ -69,7 +69,8 @@ pub struct BudgetStatus {
 }
 
 impl BudgetLimit {
-    /// Creates record-level terms for an epsilon and delta. Returns `None` if [`AccountTerms::new`] does.
+    /// Creates record-level terms for an epsilon and delta. Returns `None` if [`AccountTerms::new`] rejects these
+    /// values.
     pub fn new(epsilon: f64, delta: f64) -> Option<Self> {
         Some(Self::from_terms(AccountTerms::new(epsilon, delta)?, ProtectedUnit::Record))
     }
@@ -93,7 +94,7 @@ impl BudgetLimit {
         AccountTerms { epsilon, delta, order, rdp, gaussian, reserved_delta_share: reserved_share }
     }
 
-    /// Returns these terms with a lower limit, or `None` if [`AccountTerms::tightened`] does.
+    /// Returns these terms with a lower limit, or `None` if [`AccountTerms::tightened`] rejects `epsilon`.
     #[must_use]
     pub fn tightened(&self, epsilon: f64) -> Option<Self> {
         Some(Self::from_terms(self.terms().tightened(epsilon)?, self.unit))
@@ -129,7 +130,7 @@ impl BudgetLimit {
         &self,
         charged: &Spent,
         charged_and_reserved: &Spent,
-        terms: &DeltaCost,
+        delta_cost: &DeltaCost,
     ) -> BudgetStatus {
         let committed = self.epsilon_at(charged_and_reserved);
         let share = self
@@ -145,7 +146,7 @@ impl BudgetLimit {
             order: self.order,
             unit: self.unit,
             share,
-            delta_share: self.delta_share(terms).clamp(0.0, 1.0),
+            delta_share: self.delta_share(delta_cost).clamp(0.0, 1.0),
             unprotected: false,
             written_off: false,
         }

@@ -1,7 +1,7 @@
 //! One job's reservation in a privacy budget account, and its charges so far.
 //!
-//! This module uses only the job's grant, which lists the number and cost of the job's releases. The module is
-//! independent of other jobs and of the account's limit.
+//! This module uses only the job's grant, which has one *line* per kind of release, with the number of releases and the
+//! cost of one release (`each`). The module is independent of other jobs and of the account's limit.
 
 use std::collections::BTreeMap;
 
@@ -133,6 +133,8 @@ impl Reservation {
         if is_duplicate {
             return Err(BudgetError::AlreadyCharged { job: charge.job.clone(), round, attempt });
         }
+        // The cost must be positive exactly if the job has noise and the attempt is not empty. An empty attempt sends
+        // only zeros, and uses no reserved release.
         if (self.grant.is_some() && !charge.empty) != (rdp > 0.0) {
             return Err(BudgetError::BadCost);
         }

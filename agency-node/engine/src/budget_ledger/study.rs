@@ -76,7 +76,7 @@ impl BudgetAccount {
 
     /// Returns an upper bound on what each study has committed since an earlier state of this account. The charges of
     /// the jobs that are closed in `earlier` are always subtracted. The open reservations in `earlier` are subtracted
-    /// only if `reservations_counted` is set.
+    /// only if `reservations_counted` is set, which means that the caller has already counted them.
     pub(super) fn studies_since(
         &self,
         earlier: Option<&Self>,

@@ -123,6 +123,7 @@ impl ApprovalSubject<'_> {
         } else {
             &others
         };
+        // `SHOW_HINT` opens a command in backticks, which the hash and the final backtick complete.
         format!(
             "approved by {names}, but the policy requires {required} approvers: awaiting approval by \
              {others}{SHOW_HINT}{short_hash}`"

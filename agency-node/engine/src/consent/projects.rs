@@ -67,6 +67,7 @@ pub(super) fn check_job(
         }
         StudyStatus::Expired(reason) => return reject(format!("has expired: {reason}")),
     };
+    // A charter with an empty list of agencies admits every agency.
     let is_outside_project = |agency: &&String| !charter.agencies.contains(agency);
     if let Some(other) =
         spec.agencies.iter().find(is_outside_project).filter(|_| !charter.agencies.is_empty())
@@ -77,6 +78,8 @@ pub(super) fn check_job(
         let reason = "has an epsilon limit, which a job without differential privacy cannot meet";
         return reject(reason.to_owned());
     }
+    // `committed` is the project's charged and reserved epsilon including this job, or `None` if the job is already in
+    // the budget ledger.
     let committed = (case.study_epsilon)(&project_key(project));
     if let Some(committed) = committed.filter(|committed| *committed > charter.epsilon) {
         return reject(format!(
@@ -130,6 +133,7 @@ fn membership<'a>(
 ) -> Option<(&'a Study, StudyStatus)> {
     let MembershipContext { agency, dataset, now, dataset_version } = *context;
     let statuses = charters(consent, project, dataset).into_iter().map(|(hash, study)| {
+        // The dataset's terms of use do not apply to a charter.
         let terms = &Ok(None);
         let case =
             StudyCase { agency, hash, study, terms, now, dataset_version, with_networks: false };

@@ -1,5 +1,5 @@
-//! The requester of a job or study, as reported by the aggregator. This only informs data stewards; no decision depends
-//! on it.
+//! The requester of a job or study, as reported by the aggregator. The requester is only shown to data stewards, and
+//! does not affect any automatic decision of the node.
 
 use serde::{Deserialize, Serialize};
 use tributary_job::spec::printable;
@@ -14,7 +14,7 @@ pub struct Requester {
     pub details: Vec<PersonDetails>,
 }
 
-/// A person's details according to one source. Unknown fields are empty.
+/// A person's details according to one source. A field is empty if the source does not provide it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersonDetails {
     /// The issuer identifier of the sign-in provider that supplied the details; `None` if an aggregator operator

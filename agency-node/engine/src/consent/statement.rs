@@ -40,9 +40,9 @@ pub struct Approval {
     /// For a study, whether its jobs may supply custom neural networks that no steward has seen.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_networks: bool,
-    /// For a job, the hidden columns that this approval permits it to read: those of its columns that the dataset card
-    /// hid at signing time. Columns hidden later are not covered. `None` if the signing software did not record the
-    /// hidden columns.
+    /// For a job, the hidden columns that this approval permits the job to read: those of the job's columns that the
+    /// dataset card hid at signing time. Columns hidden later are not covered. `None` if the signing software did not
+    /// record the hidden columns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hidden: Option<Vec<String>>,
     /// For a passkey, random bytes in hex that prevent the replay of an earlier assertion.

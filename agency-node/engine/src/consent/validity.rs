@@ -190,6 +190,7 @@ impl ApprovalSubject<'_> {
     /// Rejects an approval if the job reads a column that the dataset card hides now but did not hide when the approval
     /// was signed.
     fn check_hidden_columns(&self, approval: &Approval) -> Result<(), ApprovalError> {
+        // The check is skipped if the signing software did not record the hidden columns.
         let Some(hidden_at_signing) = &approval.hidden else { return Ok(()) };
         let newly_hidden: Vec<String> = self
             .hidden_columns

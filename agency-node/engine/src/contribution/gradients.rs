@@ -13,7 +13,7 @@ use super::LocalSum;
 /// Sums clipped gradients in chunks of privacy units, so that a large batch is never entirely in memory.
 ///
 /// The summation tree is one level deeper than the trainer's. Gradients are summed within a microbatch, then over a
-/// chunk's microbatches, and then over chunks. `table_float_error` bounds its rounding error.
+/// chunk's microbatches, and then over chunks. `table_float_error` bounds the rounding error of this three-level sum.
 ///
 /// # Errors
 /// Returns errors of the trainer.

@@ -76,7 +76,7 @@ pub(crate) struct AttemptContext<'a> {
     /// The job and this agency's roster index. Fairness rounds, which compare groups, need both.
     pub(crate) job: Option<(&'a Job, usize)>,
     /// Number of leading table rows that the trainer has cached. If the trainer needs the same time for every row, all
-    /// rows count as cached, and this is at least the number of rows in the table.
+    /// rows count as cached, and this number is at least the number of rows in the table.
     pub(crate) cached_rows: usize,
 }
 
@@ -179,8 +179,8 @@ pub(crate) fn compute_lanes<'a>(
 }
 
 /// Computes the contribution and consumes the noise. Sampling and clipping apply to the plan's privacy units. If the
-/// unit is a person, the table needs a person column. An empty sample still gives zeros plus noise, which hides that it
-/// was empty. SCAFFOLD and personalised models need `client_state`.
+/// unit is a person, the table needs a person column. An empty sample still gives zeros plus noise, which hides that
+/// the sample was empty. SCAFFOLD and personalised models need `client_state`.
 ///
 /// # Errors
 /// Fails if the plan, state, table and noise are inconsistent, or if the trainer fails.
@@ -211,9 +211,9 @@ pub(crate) fn compute_vector(
     let persons = unit_grouping(operation, data)?;
     // Truncating the table to the number of privacy units that the agency declared would let an added unit displace
     // another, which doubles the sensitivity. A private sum therefore includes all units that a node may hold, and the
-    // plan's bound on the sum's floating-point error (`FLOAT_ERROR`) is valid for that many. Beyond the declared count,
-    // clamping or lane overflow may cost accuracy but not privacy. Without noise, the sum is limited to the largest
-    // count that any agency declared, for which the lanes are sized.
+    // plan's bound on the sum's floating-point error (`FLOAT_ERROR`) is valid for that many units. Beyond the declared
+    // count, clamping or lane overflow may cost accuracy but not privacy. Without noise, the sum is limited to the
+    // largest count that any agency declared, for which the lanes are sized.
     let max_units = match operation.release() {
         Some(_) => data.max_records(),
         None => operation.max_records.min(data.max_records()),

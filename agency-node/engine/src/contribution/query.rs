@@ -74,6 +74,7 @@ mod tests {
             || operation.from_lanes(&query_vector(operation, &sums, draw_noise()).unwrap());
         let (first, second) = (vector(), vector());
         assert_ne!(first, second);
+        // Allow eight standard deviations of this node's noise beyond the clamping bound.
         let max_magnitude = release.clamp as f64 + 8.0 * release.sigma_local;
         assert!(
             first.iter().chain(&second).all(|sum| (*sum as f64).abs() < max_magnitude),

@@ -75,6 +75,7 @@ mod tests {
             let attempt = AttemptContext { job, ..(&operation, 0).into() };
             let mut rows =
                 || compute_lanes(attempt, &data, &mut trainer, &state, None, None, &mut rng);
+            // For a trainer without a cache, `rows.cached` counts all rows of the sample.
             (0..100).map(|_| rows().unwrap().rows.cached).sum::<usize>() as f64 / 100.0
         };
         let (repaired, unrepaired) = (mean_sample_size(Some((job, 0))), mean_sample_size(None));

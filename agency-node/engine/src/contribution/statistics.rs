@@ -27,6 +27,8 @@ impl Contribution for Statistics {
             return Ok(LocalSum { values, ..LocalSum::default() });
         }
         let values = match persons {
+            // The privacy unit is the whole agency, so it contributes a mean, whose norm does not grow with its record
+            // count.
             None if operation.unit == Unit::Silo => {
                 mean(data.statistics_contribution(&sampled), units)
             }

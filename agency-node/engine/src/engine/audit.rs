@@ -1,9 +1,10 @@
 //! The round pipeline for privacy audits: computes the vector that a node would mask, from records and a seed that the
 //! caller supplies.
 //!
-//! This is the production code up to masking. It must not have access to an identity, key, context, budget or
-//! connection. Its output therefore cannot enter a round: a round's vectors must be masked under that round's keys. The
-//! seed is known, so the output gives no privacy and is only for synthetic records. The daemon never calls this module.
+//! This is the production code up to masking. It must not have access to an identity, key, attempt context hash,
+//! privacy budget or connection. Its output therefore cannot enter a round: a round's vectors must be masked under that
+//! round's keys. The seed is known, so the output gives no privacy and is only for synthetic records. The daemon never
+//! calls this module.
 
 use tributary_data::Dataset;
 use tributary_dp::{DiscreteGaussian, PreparedNoise, SecretRng};

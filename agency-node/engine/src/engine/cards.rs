@@ -1,5 +1,5 @@
-//! Dataset cards, the public descriptions of datasets. The hello frame lists their hashes, and the aggregator requests
-//! the cards that it lacks.
+//! Dataset cards, the public descriptions of datasets. The node's hello frame lists the cards' hashes, and the
+//! aggregator requests the cards that it lacks.
 //!
 //! The engine's caller supplies the published text. [`consent::columns`](crate::consent::columns) decides which columns
 //! a job may read.

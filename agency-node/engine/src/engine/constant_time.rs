@@ -16,9 +16,9 @@ use tributary_training::Trainer;
 use crate::contribution::ContributionError;
 use crate::contribution::{clipped_gradients_within, unit_grouping};
 
-/// Computes and discards the gradients of at least `rows` rows in a stratum of the table. One stratum has the rows that
-/// are in the trainer's cache, and so are faster to process; the other has the remaining rows. Whole privacy units are
-/// drawn at random, so that the rows are grouped as in a real sample.
+/// Computes and discards the gradients of at least `rows` rows in a stratum (a range of row indices) of the table. One
+/// stratum has the rows that are in the trainer's cache, and so are faster to process; the other has the remaining
+/// rows. Whole privacy units are drawn at random, so that the rows are grouped as in a real sample.
 ///
 /// # Errors
 /// Returns errors of the trainer.

@@ -31,6 +31,7 @@ impl ActiveJob {
             Some(Err(error)) => {
                 Some(format!("the certificate of the last round is invalid: {error}"))
             }
+            // A valid certificate for a different state is taken to mean that this node missed the last rounds.
             Some(Ok(last_round)) if last_round.state_hash != local_state_hash => None,
             Some(Ok(_)) if self.plan().next(self.state()).is_none() => None,
             Some(Ok(_)) => Some(format!(

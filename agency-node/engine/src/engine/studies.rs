@@ -40,7 +40,7 @@ pub(super) struct StudyReplies {
     /// The time at which approved studies were last rechecked, in steps of ten seconds.
     last_approved_check: String,
     /// Whether the aggregator has offered a study. Older aggregators offer none, and end the session if they receive a
-    /// reply.
+    /// study reply.
     aggregator_supports_studies: bool,
 }
 
@@ -159,6 +159,8 @@ impl Engine {
                 Event::StudyDenied { study: study.clone(), by, reason },
             ),
         };
+        // Whether the agency had decided about the study before it ended. The audit event of such a study bypasses the
+        // rate limit.
         let is_decided = latest_decision.is_some();
         self.consent.decide(&study, decision.clone());
         // The end of a project also ends its studies.

@@ -134,10 +134,10 @@ impl Approval {
         if self.people == 0 {
             return Err(PolicyError::ApprovalPeople);
         }
-        let is_listed = |name: &String| datasets.contains(name);
+        let is_policy_dataset = |name: &String| datasets.contains(name);
         for (steward, steward_datasets) in &self.stewards {
             if let Some(unlisted) =
-                steward_datasets.iter().find(|listed_dataset| !is_listed(listed_dataset))
+                steward_datasets.iter().find(|dataset_name| !is_policy_dataset(dataset_name))
             {
                 return Err(PolicyError::UnlistedStewardDataset {
                     steward: steward.clone(),
@@ -147,7 +147,7 @@ impl Approval {
         }
         let Some(auto) = &self.auto else { return Ok(()) };
         if let Some(unlisted) =
-            auto.datasets.iter().find(|listed_dataset| !is_listed(listed_dataset))
+            auto.datasets.iter().find(|dataset_name| !is_policy_dataset(dataset_name))
         {
             return Err(PolicyError::UnlistedAutomaticDataset(unlisted.clone()));
         }

@@ -211,6 +211,7 @@ fn an_older_manifest_than_the_policy_asks_for_is_refused() {
     assert!(Policy::parse(&unknown).unwrap_err().to_string().contains(&expected_message));
 }
 
+/// Adam and Yogi keep a second-moment estimate for every parameter.
 #[test]
 fn a_second_moment_takes_memory_and_disk() {
     let memory_and_disk = |rule: &str| {
@@ -247,8 +248,8 @@ fn a_microbatch_of_a_transformer_takes_memory() {
     let small = memory(&[]);
     let wide = [("context = 32", "context = 256"), ("microbatch = 16", "microbatch = 256")];
     let large = memory(&wide);
-    // The microbatch grows from 512 to 65,536 token positions. Each position holds 576 values for the transformer block
-    // and 90 for the logits. Each of these 666 values takes four bytes, and its gradient another four.
+    // The microbatch grows from 512 to 65,536 token positions. Each position holds 320 + 256 values for the transformer
+    // block and 90 for the logits. Each of these 666 values takes four bytes, and its gradient another four.
     let expected = ((65_536 - 512) * 2 * 4 * (320 + 256 + 90)) >> 20;
     assert!((large - small).abs_diff(expected) <= 1, "{small} {large} {expected}");
 }
@@ -322,9 +323,9 @@ fn custom_networks_are_checked_against_the_allow_list() {
 fn round_time_is_estimated_from_network_operations() {
     let text = include_str!("../../../../proto/job/src/family/graph/samples/digits-cnn.toml");
     let digits = job(tributary_job::JobSpec::from_toml(text).unwrap());
-    // The network has 3x3 convolutions with 32 filters on 784 pixels and 64 filters on 196 pixels, and a linear layer.
-    // A round samples 1,000 records, the backward pass costs twice as much as the forward pass, and a thread is assumed
-    // to compute 4e9 multiply-adds per second.
+    // The network has 3x3 convolutions with 32 filters on 784 pixels and 64 filters on 196 pixels, and a linear layer
+    // with 640 weights. A round samples 1,000 records, the backward pass costs twice as much as the forward pass, and a
+    // thread is assumed to compute 4e9 multiply-adds per second.
     let multiply_adds = 32 * 784 * 9 + 64 * 196 * 32 * 9 + 640;
     let expected = 3.0 * f64::from(multiply_adds) * 1000.0 / 4e9;
     let estimate = resources::seconds_per_round(&digits, 10_000).unwrap();
@@ -334,7 +335,8 @@ fn round_time_is_estimated_from_network_operations() {
     let text = include_str!("../../../../proto/job/src/family/graph/samples/text-lstm.toml");
     let lstm = job(tributary_job::JobSpec::from_toml(text).unwrap());
     let rate = lstm.spec().privacy.sampling_rate;
-    // A microbatch of 32 records takes 20 time steps, each with 16 operations of 1e-5 seconds.
+    // A microbatch of 32 records takes 20 time steps, each with 16 operations of 1e-5 seconds. The factor 3 covers the
+    // forward and backward passes.
     let overhead_seconds = 3.0 * rate * 10_000.0 * 20.0 * 16.0 * 1e-5 / 32.0;
     let estimate = resources::seconds_per_round(&lstm, 10_000).unwrap();
     assert!((1.0..1.5).contains(&(estimate / overhead_seconds)), "{estimate} {overhead_seconds}");

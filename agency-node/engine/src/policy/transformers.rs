@@ -18,6 +18,7 @@ impl Policy {
         self.model_families.iter().any(|family| family == NAME)
     }
 
+    /// Rejects a policy that allows the transformers trainer but lists no model type.
     pub(super) fn check_model_types(&self) -> Result<(), PolicyError> {
         if self.allows_transformers() && self.transformers_model_types.is_empty() {
             return Err(PolicyError::NoModelTypes);
@@ -25,6 +26,7 @@ impl Policy {
         Ok(())
     }
 
+    /// Refuses a transformers job whose model type the policy does not allow.
     pub(super) fn check_model_type(&self, job: &Job) -> Result<(), Refusal> {
         let ModelSpec::Transformers(model) = &job.spec().model else { return Ok(()) };
         let model_type = &model.resolved.architecture.model_type;

@@ -97,6 +97,7 @@ struct Fields {
     /// The format version. The field's name also identifies the type of file.
     tributary_steward_key: u32,
     name: String,
+    /// The public key, in hex.
     public: String,
     /// The private key as PKCS#8 in hex, if the file is not encrypted. Otherwise `sealed` holds the ciphertext.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -304,6 +305,7 @@ mod tests {
         let key = key();
         let text = key.to_text(Some("correct horse battery"), 1000).unwrap();
         let secret = hex::encode(&*key.identity.to_pkcs8());
+        // Skip the first 32 hex digits, which are the PKCS#8 header.
         assert!(!text.contains(&secret[32..64]), "the file contains the plaintext key");
         let loaded = read(&text, Some("correct horse battery")).unwrap();
         assert_eq!(loaded.identity.verifying_key(), key.identity.verifying_key());

@@ -229,8 +229,8 @@ async fn reconcile(
 ) -> anyhow::Result<Option<StorageError>> {
     let storage = dir.storage_unchecked().await?;
     let reconciled = reconcile_ledger(dir, &storage, has_head, later_charges).await;
-    // Close the database, because SQLite would otherwise apply its write-ahead log to a database that replaces this
-    // one.
+    // Close the database, because SQLite would otherwise apply this database's write-ahead log to a database that
+    // replaces it.
     storage.close().await;
     remove_empty_wal(&dir.path().join(storage::FILE));
     reconciled
@@ -337,8 +337,8 @@ async fn write_off_budgets(dir: &DataDir, storage: &Storage) -> anyhow::Result<(
     Ok(())
 }
 
-/// Denies the jobs that are open in the ledger, since they may have spent more than it records. Their reservations
-/// remain permanently, and they are not resumed.
+/// Denies the jobs that are open in the ledger, since they may have spent more than the ledger records. Their
+/// reservations remain permanently, and the jobs are not resumed.
 async fn deny_open_jobs(storage: &Storage) -> anyhow::Result<()> {
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     for job in ledger.accounts().values().flat_map(|account| account.open.keys()) {

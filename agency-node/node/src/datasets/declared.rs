@@ -20,7 +20,7 @@ const LEADING_DIGITS: [u64; 7] = [10, 15, 20, 30, 40, 60, 80];
 /// Returns the default declared count for a table: the smallest of 100, 150, 200 and so on (see `LEADING_DIGITS`) that
 /// is at least `1.1 * rows`.
 ///
-/// The count is public and is not charged to any budget. All tables of up to 90 rows get the same one. Above that, a
+/// The count is public and is not charged to any budget. All tables of up to 90 rows get the count 100. Above that, a
 /// single row changes the count only at the boundaries 136, 181, 272, 363, 545, 727, 909 and so on. These boundaries
 /// avoid round numbers, because a data extract often has a round number of rows.
 pub fn default_for(rows: u64) -> u64 {
@@ -120,6 +120,7 @@ mod tests {
         let boundaries = (1..100_000).filter(|rows| default_for(*rows) != default_for(rows + 1));
         let boundaries: Vec<u64> = boundaries.collect();
         assert_eq!(boundaries[..9], [90, 136, 181, 272, 363, 545, 727, 909, 1363]);
+        // After the boundary at 90, there are seven in each of the three powers of ten from 100 to 100,000.
         assert_eq!(boundaries.len(), 22);
         for rows in 50..100_000 {
             let declared = default_for(rows);

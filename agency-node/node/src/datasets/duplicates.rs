@@ -1,7 +1,8 @@
 //! Detects registered files that hold the same records: the same file, a copy, or overlapping rows.
 //!
 //! The results are for the operator and stay at the agency. A copy whose cells or columns were changed, by editing or
-//! by a new export, may go undetected, so staff must still know whether two tables contain the same people.
+//! by a new export, may go undetected, so the agency's staff must still check for themselves whether two tables contain
+//! the same people.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{File, Metadata};

@@ -23,7 +23,8 @@ pub fn warning(dataset: &str, changed: &[String]) -> Option<String> {
     })
 }
 
-/// Compares a table with its stored format, and returns all warnings.
+/// Compares the rows that `extent` selects with the table's stored format. Returns warnings about format changes and
+/// about individual rows or cells that do not match the format.
 pub fn warnings(dataset: &str, records: &Records, extent: Extent) -> Vec<String> {
     let FormatChanges { changed, outliers } = records.format_changes(extent);
     warning(dataset, &changed).into_iter().chain(outliers).collect()
@@ -43,7 +44,7 @@ impl FormatWatch {
         Self { dataset: dataset.to_owned(), last_compared: Mutex::new(None) }
     }
 
-    /// Starts a comparison in the background if the file has been modified since the last one.
+    /// Starts a comparison in the background if the file has been modified since the last comparison.
     pub fn check(&self, records: &Records) {
         let modified = std::fs::metadata(records.path()).and_then(|file| file.modified()).ok();
         let mut compared = self.last_compared.lock().unwrap_or_else(PoisonError::into_inner);

@@ -16,7 +16,7 @@ const BATCH_LINES: u32 = if cfg!(test) { 3 } else { 1000 };
 #[derive(Debug, Default)]
 pub struct AuditVerifier {
     verified: VerifiedAuditLog,
-    /// SHA-256 of the key and the verified lines.
+    /// SHA-256 of the verifying key and the verified lines.
     digest: Vec<u8>,
     /// The number of signatures verified so far.
     pub signatures: u64,

@@ -415,6 +415,7 @@ async fn without_a_key_requests_are_read_and_denied_and_a_form_needs_its_token()
     assert!(site.get(&address).await.contains("agency-node desk --key FILE"));
     let response = site.form(&address, &[("what", "approve"), ("valid", "7d")]).await;
     assert!(status(&response) == 403 && response.contains("--key FILE"), "{response}");
+    // The CSRF token is missing or wrong.
     for wrong in ["what=deny&reason=no", "what=deny&reason=no&token=00"] {
         let response = site.send("POST", &site.host, &address, wrong).await;
         assert!(status(&response) == 403 && response.contains("Nothing was changed"), "{response}");
@@ -484,6 +485,7 @@ async fn card_is_previewed_published_and_withdrawn() {
         );
         check_accessibility(&error_response, wrong);
     }
+    // The form action `look` requests a preview.
     let preview = send("look", &card).await;
     assert!(
         preview.contains("min = 1 equals the smallest or largest value in your records"),
@@ -500,7 +502,7 @@ async fn card_is_previewed_published_and_withdrawn() {
     assert!(send("withdraw", "").await.contains("no longer has a card"));
     assert!(cards().await.is_empty());
     assert_eq!(status(&send("withdraw", "").await), 409);
-    // The longest card fits into a form.
+    // The size limit of a form admits a card of `MAX_CARD_BYTES`.
     let long = format!("{card}# {}\r\n", "a".repeat(MAX_CARD_BYTES));
     assert_eq!(status(&send("look", &long).await), 200);
 }

@@ -45,6 +45,7 @@ type FloatGauge = Gauge<f64, std::sync::atomic::AtomicU64>;
 #[derive(Debug)]
 pub struct Metrics {
     set: MetricSet,
+    /// The path of the node's certificate chain.
     chain: PathBuf,
     last_observed: Mutex<LastObserved>,
     /// The status file for local commands.
@@ -176,7 +177,7 @@ impl Metrics {
         self.status_file.offline(reason);
     }
 
-    /// Records the policy's problem, if any.
+    /// Records why the node has no usable policy, or `None` if it has one.
     pub fn set_policy_problem(&self, problem: Option<&str>) {
         let mut observed = self.lock_observed();
         if observed.no_policy.as_deref() != problem {

@@ -107,7 +107,7 @@ impl StatusFile {
         });
     }
 
-    /// Records the policy's problem, if any.
+    /// Records the problem with the policy file, if any.
     pub fn policy(&self, problem: Option<&str>) {
         self.change(|state| state.status.policy = problem.map(str::to_owned));
     }
@@ -222,6 +222,8 @@ mod tests {
     use crate::fixtures::{Federation, JOB};
     use tributary_wire::Text;
 
+    /// Returns the node's reply to the job with the hash `[7; 32]`: a refusal with `code`, or an acceptance if `code`
+    /// is `None`.
     fn reply(code: Option<RefusalCode>) -> Output {
         reply_of([7; 32], code)
     }
@@ -267,7 +269,7 @@ mod tests {
         status_file.observe_engine(engine);
         assert!(status().waits.unwrap().contains("has offered no job"));
 
-        // A deferred query is also listed for as long as it waits.
+        // With two deferred jobs, the newer job's reason is shown until that job ends.
         status_file.record_outputs(&[reply(Some(RefusalCode::OutsideHours))]);
         let query_reply = reply_of([8; 32], Some(RefusalCode::NotApproved));
         let ended =

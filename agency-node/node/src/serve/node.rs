@@ -226,7 +226,7 @@ async fn restore_engine(
     Ok(engine)
 }
 
-/// Persists the end of a job that was running when the process stopped, which frees its reservation.
+/// Persists the end of a job that was running when the process stopped, which frees the job's budget reservation.
 async fn persist_outputs(outputs: Vec<Output>, storage: &Storage, now: &Now) -> anyhow::Result<()> {
     for output in outputs {
         match output {

@@ -77,7 +77,8 @@ impl OperatorState {
         self.policy_problem.as_deref()
     }
 
-    /// Reloads the decisions if the database has changed and the policy if it was saved, and records the time.
+    /// Reloads the decisions if the database has changed and the policy if its file has changed, and records the
+    /// current time.
     ///
     /// # Errors
     /// Fails on database errors. The decisions are then unknown, so the node must stop.
@@ -132,6 +133,7 @@ impl OperatorState {
             Some(Ok(policy)) => {
                 tracing::info!("the policy file has changed and applies from now on");
                 policy.warnings().into_iter().for_each(|remark| tracing::warn!("{remark}"));
+                // The hello frame states the number of training slots, so a new hello frame is needed.
                 if policy.max_training_jobs != engine.max_training_jobs() {
                     self.retired_datasets.mark_changed();
                 }
@@ -279,6 +281,8 @@ mod tests {
         let hash = offer(&dir, |_| {}).await;
         let mut study = [0; 32];
         hex::decode_to_slice(&hash, &mut study).unwrap();
+        // These are the replies that the engine would send if a new policy authorised the study and a later one
+        // required approval again. Each is paired with the expected number of pending requests.
         let answers = [StudyAnswer::Waits, StudyAnswer::Approved, StudyAnswer::Waits];
         for (answer, waiting) in answers.into_iter().zip([1, 0, 1]) {
             let reply = StudyReply { study, answer, until: 0, message: Default::default() };

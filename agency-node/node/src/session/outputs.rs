@@ -16,8 +16,9 @@ use crate::state::storage::DurableStore;
 use crate::state::storage::Write;
 use crate::stop::{ShutdownSignal, immediate_stop_requested};
 
-/// Processes outputs in order, and reports whether the session ended meanwhile. Everything is persisted regardless, so
-/// a lost connection may leave a charge without an upload, but never an upload without a charge.
+/// Processes outputs in order, and reports whether the session ended meanwhile. All state changes are persisted even
+/// after the session has ended, so a lost connection may leave a charge without an upload, but never an upload without
+/// a charge.
 pub(crate) async fn process_outputs(
     engine: &mut Engine,
     (outputs, now): (Vec<Output>, &Now),
@@ -40,6 +41,7 @@ pub(crate) async fn process_outputs(
             }
             Output::Upload { job, upload } => {
                 let ledger_frame = gate.ledger_update(engine, storage).await?;
+                // Refuse to upload unless the attempt's budget charge is durable.
                 gate.check(&upload)?;
                 let chunks = upload.into_frames().map(|frame| Secagg { job, frame });
                 let mut frames = ledger_frame.into_iter().chain(chunks.map(FromNode::Secagg));

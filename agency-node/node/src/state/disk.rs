@@ -1,4 +1,4 @@
-//! Diagnoses whether the disk prevents this node from writing, and waits until it is writable again.
+//! Diagnoses whether the disk prevents this node from writing, and waits until the disk is writable again.
 //!
 //! The check runs only after a failure. It tries to write a probe file, so it does not depend on the node's own files.
 

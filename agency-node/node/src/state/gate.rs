@@ -101,7 +101,7 @@ impl Gate {
     }
 
     /// Returns the ledger's head if the aggregator has not received it yet. It flushes first, because a node halts if
-    /// its ledger is shorter than the reported one.
+    /// its ledger is shorter than the length that it has reported to the aggregator.
     ///
     /// # Errors
     /// Fails if the writes cannot be stored.

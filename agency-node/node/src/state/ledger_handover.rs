@@ -32,7 +32,8 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(900);
 /// How long a command waits for the daemon to release the directory. A round or query may have to finish first.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A request is considered stale if no process takes the lock within this time.
+/// A request is considered stale if no process takes the lock within this time. The same duration serves as the wait in
+/// `can_lend`, the delay before a command reports a busy daemon, and the retry delay after a lock error.
 const STALE_REQUEST_AGE: Duration = Duration::from_secs(3);
 
 /// Locks the directory for a command, asking a running daemon to release it.
@@ -244,6 +245,8 @@ mod tests {
         let (_stop_sender, mut stop) = tokio::sync::watch::channel(Stop::No);
         let mut daemon = DirLock::take(dir, "serve").unwrap();
         assert!(DirLock::borrow_ledger(dir).unwrap().is_none());
+        // `writers` counts the current writers of the ledger, initially the daemon, and `done` counts finished
+        // commands.
         let (writers, done) = (std::cell::Cell::new(1), std::cell::Cell::new(0));
         let command = async || {
             let _ledger_lock = lock_ledger(dir, "dataset add").await.unwrap();

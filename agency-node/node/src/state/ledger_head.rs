@@ -2,9 +2,9 @@
 //!
 //! A hash chain reveals modified, missing and reordered entries, but a truncated chain is still consistent. The head is
 //! therefore also written to `book.head`, after every entry and before any message that depends on that entry is sent.
-//! The stored head only moves forward. Neither the hash chain nor this file reveals a restore of the whole directory.
-//! For that case the aggregator reports the last head that it saw ([`halt`](crate::state::halt)), and the operator
-//! stores heads off the machine (`agency-node budget show`).
+//! The stored head only moves forward. Neither the hash chain nor this file reveals that the whole data directory was
+//! restored from a backup. For that case the aggregator reports the last head that it saw
+//! ([`halt`](crate::state::halt)), and the operator stores heads off the machine (`agency-node budget show`).
 //!
 //! This module is independent of the database and of budget accounting.
 
@@ -141,9 +141,9 @@ impl LedgerHeadFile {
         Ok(tributary_files::write_marker(&self.path, text.as_bytes(), flush)?)
     }
 
-    /// Checks that a ledger is up to date. `head` is the file's content, read before the ledger because a daemon may be
-    /// appending. `since` is the sequence number of the first entry whose head was written to the file, or `None` if
-    /// there is none.
+    /// Checks that a ledger is up to date. `head` is the head file's content. The caller must read it before reading
+    /// the ledger, because a running daemon could otherwise advance the head beyond the entries that were read. `since`
+    /// is the sequence number of the first entry whose head was written to the file, or `None` if there is none.
     ///
     /// The ledger may be longer than the file says, after a crash between writing an entry to the database and updating
     /// the head file. Nothing that depends on such an entry has been sent.
@@ -198,6 +198,7 @@ mod tests {
     use super::*;
     use tributary_ledger::Chain;
 
+    /// Returns a ledger of `n` entries. Ledgers with different values of `start` differ in every entry.
     fn sample_ledger(n: u64, start: &str) -> Vec<Entry> {
         let mut chain = Chain::new();
         let body = |i| serde_json::json!({ "i": i, "start": start });

@@ -29,6 +29,7 @@ impl Machine {
         }
     }
 
+    /// Ends the current job at node 0, the only node that runs on the simulated disk.
     fn end(&mut self) {
         let end = ToNode::JobEnd(JobEnd {
             job: self.federation.job.hash().0,
@@ -98,6 +99,7 @@ fn everything_sent_is_charged_after_a_crash_at_any_step() {
         assert_eq!(sent_attempts(&disk.ledger_entries()), [(0, 0), (0, 1), (0, 2)]);
         (disk.steps, disk.sent_vectors.len())
     };
+    // These loose lower bounds ensure that the loop below has enough crash points and uploads to test.
     assert!(steps > 40 && sent >= 6, "{steps} steps, {sent} messages");
     let mut unmarked_charges = 0;
     for step in 0..steps {
@@ -119,17 +121,19 @@ fn attempt_takes_two_transactions_and_defers_its_sent_marker() {
     let before = machine.disk.0.lock().unwrap().transactions;
     for attempt in 0..3 {
         machine.attempt(attempt, Some(&epoch_facts));
-        let (disk, done) = (machine.disk.0.lock().unwrap(), usize::from(attempt) + 1);
-        assert_eq!(disk.transactions - before, 2 * done);
+        // The sent marker, a ledger entry that confirms an upload, becomes durable only with the next transaction, so
+        // the latest attempt has none yet.
+        let (disk, completed_attempts) = (machine.disk.0.lock().unwrap(), usize::from(attempt) + 1);
+        assert_eq!(disk.transactions - before, 2 * completed_attempts);
         assert_eq!(
             (charges(&disk.ledger_entries()).len(), sent_attempts(&disk.ledger_entries()).len()),
-            (done, done - 1)
+            (completed_attempts, completed_attempts - 1)
         );
     }
 }
 
-/// Runs a query beside a training job, crashing at the given step, and returns the number of steps. The query's charges
-/// remain, the rest of its reservation is freed, and the training job is unaffected.
+/// Runs a query beside a training job, crashing at the given step, and returns the number of steps. Asserts that the
+/// query's charges remain, the rest of its reservation is freed, and the training job is unaffected.
 fn query_with_crash(crash_step: Option<usize>) -> usize {
     let mut machine = Machine::new(None);
     machine.offer();
@@ -175,8 +179,8 @@ fn crashed_query_keeps_its_charges_and_frees_its_reservation() {
     }
 }
 
-/// Interleaves two training jobs, crashing at the given step, and returns the number of steps. Both resume, each with
-/// its own charges.
+/// Interleaves two training jobs, crashing at the given step, and returns the number of steps. Asserts that both jobs
+/// resume, each with its own charges.
 fn two_jobs_with_crash(crash_step: Option<usize>) -> usize {
     let Machine { federation, disk } = Machine::new(None);
     let mut machine = Machine { federation: federation.with_two_training_slots(), disk };

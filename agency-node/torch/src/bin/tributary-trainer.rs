@@ -25,15 +25,15 @@ impl Backend for Torch {
         // Restrict file access before opening the device, because opening a GPU starts threads that must inherit the
         // restriction.
         let gpu = has_cuda(compute.device).then(|| Confinement::new(true));
-        let gpu_file_lock =
+        let gpu_file_restriction =
             gpu.map(|gpu| sandbox::lock_files(assets.folder(), Some(&gpu))).transpose()?;
         let device = configure(compute).map_err(|e| e.to_string())?;
         self.assets = assets.clone();
         // On the CPU, libtorch reads its system information during `warm_up` and needs no files afterwards.
         warm_up().map_err(|e| e.to_string())?;
-        let file_lock =
-            gpu_file_lock.map_or_else(|| sandbox::lock_files(assets.folder(), None), Ok)?;
-        let sandbox = sandbox::filter_calls(&file_lock)?;
+        let file_restriction =
+            gpu_file_restriction.map_or_else(|| sandbox::lock_files(assets.folder(), None), Ok)?;
+        let sandbox = sandbox::filter_calls(&file_restriction)?;
         exit_with_parent().map_err(|e| e.to_string())?;
         Ok((device, sandbox))
     }

@@ -114,22 +114,22 @@ impl GraphFamily {
     fn inputs_with_targets(&self, rows: Rows<'_>, labels: &[f32], salt: &Salt) -> Inputs {
         let salt = self.has_dropout.then_some(salt);
         if let Some(intervals) = &self.intervals {
-            let bad = labels.iter().map(|label| intervals.follow_up(*label).is_none()).collect();
-            let inputs = self.reader.read(rows, bad, salt);
+            let is_invalid_by_row = labels.iter().map(|label| intervals.follow_up(*label).is_none()).collect();
+            let inputs = self.reader.read(rows, is_invalid_by_row, salt);
             let [exposures, events] = survival::exposures_and_events(labels, intervals);
-            let count = intervals.count();
-            return inputs.with_floats(exposures, count).with_floats(events, count);
+            let interval_count = intervals.count();
+            return inputs.with_floats(exposures, interval_count).with_floats(events, interval_count);
         }
         if self.target_width.is_some() {
             // Labels are unused, but a non-finite one still invalidates its row.
-            let bad = labels.iter().map(|label| !label.is_finite()).collect();
-            return self.reader.read(rows, bad, salt);
+            let is_invalid_by_row = labels.iter().map(|label| !label.is_finite()).collect();
+            return self.reader.read(rows, is_invalid_by_row, salt);
         }
         let classes = labels.iter().map(|label| softmax::class(*label, self.outputs.max(2)));
         let classes: Vec<Option<usize>> = classes.collect();
-        let bad = classes.iter().map(Option::is_none).collect();
+        let is_invalid_by_row = classes.iter().map(Option::is_none).collect();
         let labels = classes.iter().map(|class| class.map_or(IGNORED, |class| class as i64));
-        self.reader.read(rows, bad, salt).with_labels(labels.collect())
+        self.reader.read(rows, is_invalid_by_row, salt).with_labels(labels.collect())
     }
 
     /// Returns the network's output for each row, or `None` for an invalid row.

@@ -29,16 +29,16 @@ pub(super) fn pool(x: &Tensor, step: &Pool, size: &[i64]) -> Result<Tensor, PerS
     let padding = pad_dims(&step.padding, dims, 0);
     let (output_size, ceil, count_padding) =
         (pad_dims(&step.to, dims, 1), step.ceil, !step.without_padding);
-    let none = None::<i64>;
+    let divisor_override = None::<i64>;
     // A step with an output size (`to`) uses adaptive pooling.
     let pooled = match (step.f, step.to.is_empty(), dims) {
         (Pooling::Max, true, 3) => images.f_max_pool3d(window, stride, padding, [1; 3], ceil),
         (Pooling::Max, true, _) => images.f_max_pool2d(window, stride, padding, [1; 2], ceil),
         (Pooling::Mean, true, 3) => {
-            images.f_avg_pool3d(window, stride, padding, ceil, count_padding, none)
+            images.f_avg_pool3d(window, stride, padding, ceil, count_padding, divisor_override)
         }
         (Pooling::Mean, true, _) => {
-            images.f_avg_pool2d(window, stride, padding, ceil, count_padding, none)
+            images.f_avg_pool2d(window, stride, padding, ceil, count_padding, divisor_override)
         }
         (Pooling::Max, false, 3) => {
             images.f_adaptive_max_pool3d(output_size).map(|(pooled, _)| pooled)
@@ -56,19 +56,19 @@ pub(super) fn pool(x: &Tensor, step: &Pool, size: &[i64]) -> Result<Tensor, PerS
 pub(super) fn resize(x: &Tensor, step: &Resize, size: &[i64]) -> Result<Tensor, PerSampleError> {
     let images = flatten_to_images(x)?;
     let dims = images.dim().saturating_sub(2);
-    let (output_size, align_corners, none) =
+    let (output_size, align_corners, no_scale_factor) =
         (pad_dims(&step.to, dims, 1), step.align_corners, None::<f64>);
     let resized = match (step.f, dims) {
-        (Interpolation::Nearest, 3) => images.f_upsample_nearest3d(output_size, none, none, none),
-        (Interpolation::Nearest, _) => images.f_upsample_nearest2d(output_size, none, none),
+        (Interpolation::Nearest, 3) => images.f_upsample_nearest3d(output_size, no_scale_factor, no_scale_factor, no_scale_factor),
+        (Interpolation::Nearest, _) => images.f_upsample_nearest2d(output_size, no_scale_factor, no_scale_factor),
         (Interpolation::Cubic, _) => {
-            images.f_upsample_bicubic2d(output_size, align_corners, none, none)
+            images.f_upsample_bicubic2d(output_size, align_corners, no_scale_factor, no_scale_factor)
         }
         (Interpolation::Linear, 3) => {
-            images.f_upsample_trilinear3d(output_size, align_corners, none, none, none)
+            images.f_upsample_trilinear3d(output_size, align_corners, no_scale_factor, no_scale_factor, no_scale_factor)
         }
         (Interpolation::Linear, _) => {
-            images.f_upsample_bilinear2d(output_size, align_corners, none, none)
+            images.f_upsample_bilinear2d(output_size, align_corners, no_scale_factor, no_scale_factor)
         }
     };
     Ok(resized?.f_reshape(size)?)

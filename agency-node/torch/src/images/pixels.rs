@@ -49,6 +49,7 @@ mod tests {
         // There are only five rows. An index beyond them also counts as bad.
         let bad: Vec<_> = (0..6).map(|row| pixels.is_bad(row)).collect();
         assert_eq!(bad, [false, true, true, true, true, true]);
+        // Take rows 0 and 1, padded to three rows. The bad row and the padding get the label `IGNORED` (-100).
         let tensors = pixels.tensors(0, 2, 3, Device::Cpu).unwrap();
         let all = Vec::<f32>::try_from(tensors[0].flatten(0, -1)).unwrap();
         assert_eq!(all, [0.5, 1.0, 0.0, 0.0, 0.0, 0.0]);

@@ -134,6 +134,7 @@ fn adapters_learn_and_are_clipped_by_text_and_by_person() {
     let learned = std::mem::replace(&mut parameters, early_parameters);
     let clip = 0.05;
     let norm = |g: &[f64]| g.iter().map(|v| v * v).sum::<f64>().sqrt();
+    // `units` lists the number of consecutive texts in each privacy unit.
     for units in [vec![1u32; 12], vec![3, 1, 5, 2, 1]] {
         let (mut expected, mut start) = (vec![0.0; layout.total()], 0);
         for length in &units {
@@ -435,7 +436,8 @@ fn rust_and_libtorch_adapter_trainers_agree() {
             libtorch.gradient_sum(&parameters, &batch).unwrap(),
         ];
         assert_close(&sums[0], &sums[1]);
-        // Make one text invalid, and compare the clipped sums with and without grouping by person.
+        // Make one text invalid with a fractional token, and compare the clipped sums with and without grouping by
+        // person.
         values[7 * CONTEXT] = 0.5;
         let view = Rows::new(&values, CONTEXT).unwrap();
         let mut units = vec![3u32; count / 3];

@@ -84,7 +84,7 @@ impl CausalNetwork for Decoder {
     }
 }
 
-/// The family of decoders, for windows of `context` tokens plus the next token.
+/// The model family of decoders with the network type `N`, for windows of `context` tokens plus the next token.
 #[derive(Debug)]
 pub struct Decoders<N> {
     context: usize,

@@ -66,6 +66,7 @@ impl MaskedTrainer {
         for (rows_done, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
             let row_tokens = masking::unmasked_tokens(row, vocabulary).unwrap_or_default();
             tokens.extend(row_tokens.into_iter().map(i64::from));
+            // -1 marks a padding position.
             tokens.resize(rows_done * context, -1);
         }
         let positions = (0..rows.len()).flat_map(|_| 0..context as i64).collect();

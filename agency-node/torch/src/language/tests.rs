@@ -6,6 +6,7 @@ use tributary_training::{Batch, ClippedSum, Rows, Trainer, TrainerError};
 
 use super::{LanguageTrainer, reference};
 
+/// The number of tokens in a window: a context of 8 tokens, and the next token.
 const INPUTS: usize = 9;
 const VOCABULARY_SIZE: usize = 11;
 
@@ -75,9 +76,9 @@ fn clipped_sums_equal_a_loop_over_units() {
                 let tolerance = if persons.is_some() { 1e-6 } else { 0.02 };
                 assert!(error < tolerance, "{kind:?} {clip} {persons:?}: {error}");
                 assert_eq!(found.non_finite, 0);
-                let below = norms.iter().filter(|n| **n * 1.02 < clip).count();
-                let above = norms.iter().filter(|n| **n > clip).count();
-                assert!((below..=units.len() - above).contains(&found.unclipped), "{found:?}");
+                let certainly_unclipped = norms.iter().filter(|n| **n * 1.02 < clip).count();
+                let certainly_clipped = norms.iter().filter(|n| **n > clip).count();
+                assert!((certainly_unclipped..=units.len() - certainly_clipped).contains(&found.unclipped), "{found:?}");
             }
         }
     }
@@ -131,6 +132,7 @@ fn invalid_window_zeroes_its_whole_privacy_unit() {
     let persons = batch(&values, &labels, Some(&[2, 2, 2]));
     let found = trainer.clipped_gradient_sum(&parameters, &persons, 0.1).unwrap();
     assert_eq!(found.non_finite, 2);
+    // Only the second of the three persons has no invalid window, so the sum is within one clip norm.
     assert!(norm(&found.sum) <= 0.1);
     let refused = trainer.gradient_sum(&parameters, &batch(&values, &labels, None));
     assert_eq!(refused, Err(TrainerError::NonFinite));

@@ -91,7 +91,7 @@ pub(super) fn probe_inputs(
     const ROWS: usize = 7;
     let context = if pairs { context / 2 } else { context };
     let token = |i: usize| {
-        // Tokens span the whole vocabulary, and each row is shorter than the previous one.
+        // Tokens span the whole vocabulary, and the rows' lengths fall from `context` to about half of `context`.
         let (row, position) = (i / context, i % context);
         let is_token = position < context - row * context / (2 * ROWS);
         if is_token {
@@ -125,6 +125,7 @@ mod tests {
         // exist.
         let bad: Vec<_> = (0..6).map(|row| texts.is_bad(row)).collect();
         assert_eq!(bad, [false, false, true, true, true, true]);
+        // Take rows 1 and 2, padded to three rows. The bad row and the padding get the label `IGNORED` (-100).
         let tensors = texts.tensors(1, 3, 3, Device::Cpu).unwrap();
         let all = |tensor: &Tensor| Vec::<i64>::try_from(tensor.flatten(0, -1)).unwrap();
         assert_eq!(all(&tensors[0]), [2, -1, -1, -1, -1, -1]);

@@ -67,6 +67,7 @@ mod tests {
         // but valid, and row 7 does not exist.
         let bad: Vec<_> = (0..8).map(|row| windows.is_bad(row)).collect();
         assert_eq!(bad, [false, false, true, true, true, true, false, true]);
+        // Take the padded row 1 and the invalid row 2. The target -100 is `IGNORED`.
         let tensors = windows.tensors(1, 3, 2, Device::Cpu).unwrap();
         let flatten = |tensor: &Tensor| Vec::<i64>::try_from(tensor.flatten(0, -1)).unwrap();
         assert_eq!(flatten(&tensors[0]), [2, 0, 0, 0, 0, 0]);

@@ -169,8 +169,8 @@ impl Parameters {
         Ok(())
     }
 
-    /// Stores a frozen weight in the data type of matrix products. Results are bit-identical, and bfloat16 halves the
-    /// weight's memory.
+    /// Stores a frozen weight in the data type of matrix products. Results are bit-identical to those of converting the
+    /// weight for each product, and bfloat16 halves the weight's memory.
     ///
     /// # Errors
     /// A failure of libtorch.

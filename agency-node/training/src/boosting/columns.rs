@@ -13,7 +13,8 @@ use crate::local::Source;
 pub(super) struct Column {
     /// Number of categories, or 0 for a numeric column.
     cardinality: u32,
-    /// The column's range among the bins of all columns. The last bin holds missing and unlisted values.
+    /// The column's range among the bins of all columns. The last bin holds missing values and categories that the job
+    /// does not list.
     pub(super) bins: Range<usize>,
 }
 

@@ -78,6 +78,7 @@ fn survival_times_are_learned_and_validation_loss_matches_evaluation() {
     assert!(found.accuracy.unwrap() > 0.6 && found.errors.is_none(), "{found:?}");
     let validation_loss = model.evaluate(&dataset, &parts[1]).log_loss.unwrap();
     assert!((model.loss() - validation_loss).abs() < 1e-9, "{} {validation_loss}", model.loss());
+    // A survival model cannot be fitted without time intervals.
     assert!(BoostedTrees::fit((&spec, &[]), &training, &validation, 7).is_none());
 }
 
@@ -104,6 +105,7 @@ fn random_labels_are_not_overfitted() {
     let model = BoostedTrees::fit((&spec, &[]), &training, &validation, 7).unwrap();
     // The labels are positive with probability 0.3, so the best possible loss is their entropy, 0.611 nats.
     assert!((model.loss() - 0.611).abs() < 0.03, "{}", model.loss());
+    // Early stopping needs validation records.
     assert!(BoostedTrees::fit((&spec, &[]), &training, &[], 7).is_none());
 }
 

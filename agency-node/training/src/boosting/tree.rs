@@ -73,14 +73,14 @@ impl TreeBuilder<'_> {
                 self.columns.first().map_or([0.0; 2], |column| total(&sums[column.bins.clone()]));
             return Tree::Leaf((-self.learning_rate * gradient / (curvature + LAMBDA)) as f32);
         };
-        let mut count = 0;
+        let mut first_row_count = 0;
         for at in 0..records.len() {
             if first[usize::from(self.bins.row(records[at] as usize)[column])] {
-                records.swap(at, count);
-                count += 1;
+                records.swap(at, first_row_count);
+                first_row_count += 1;
             }
         }
-        let (first_rows, second_rows) = records.split_at_mut(count);
+        let (first_rows, second_rows) = records.split_at_mut(first_row_count);
         // The larger child's histogram is the parent's minus the smaller child's.
         let first_is_smaller = first_rows.len() < second_rows.len();
         let smaller = self.histogram(if first_is_smaller { first_rows } else { second_rows });
@@ -123,7 +123,7 @@ impl TreeBuilder<'_> {
                 (total(sums), |bin: &usize| sums[*bin][0] / (sums[*bin][1] + CATEGORY_SMOOTHING));
             // Two categories (three bins, with the missing-value bin) leave no subset to choose, so they need no extra
             // regularisation.
-            let smooth = if ordered || sums.len() <= 3 { 0.0 } else { CATEGORY_SMOOTHING };
+            let child_smoothing = if ordered || sums.len() <= 3 { 0.0 } else { CATEGORY_SMOOTHING };
             let gain = |[g, h]: Sums, smoothing: f64| g * g / (h + LAMBDA + smoothing);
             let mut order: Vec<usize> = (0..sums.len()).filter(|bin| sums[*bin][1] > 0.0).collect();
             if !ordered {
@@ -132,14 +132,14 @@ impl TreeBuilder<'_> {
             }
             // Try sending missing values to either side of the threshold.
             let missing = sums.len() - 1;
-            let missing_placements = usize::from(ordered && order.last() == Some(&missing));
-            for _ in 0..=missing_placements {
+            let extra_missing_placements = usize::from(ordered && order.last() == Some(&missing));
+            for _ in 0..=extra_missing_placements {
                 let mut first_sums = [0.0; 2];
                 for (count, bin) in order.iter().enumerate().take(order.len().saturating_sub(1)) {
                     first_sums = [first_sums[0] + sums[*bin][0], first_sums[1] + sums[*bin][1]];
                     let second_sums =
                         [total_sums[0] - first_sums[0], total_sums[1] - first_sums[1]];
-                    let split_gain = gain(first_sums, smooth) + gain(second_sums, smooth)
+                    let split_gain = gain(first_sums, child_smoothing) + gain(second_sums, child_smoothing)
                         - gain(total_sums, 0.0);
                     if first_sums[1] >= MIN_CHILD_WEIGHT
                         && second_sums[1] >= MIN_CHILD_WEIGHT
@@ -155,7 +155,7 @@ impl TreeBuilder<'_> {
                         );
                     }
                 }
-                order.rotate_right(missing_placements);
+                order.rotate_right(extra_missing_placements);
             }
         }
         let (column_index, first_bins, first_is_larger) = found?;

@@ -15,11 +15,11 @@ pub(super) fn padding_and_order_are_harmless(config: &SuiteConfig<'_>) {
             (0..records.len()).map(|i| case.clipped_sum(&records.select([i]), clip)).collect();
         for count in [1, 2, MICROBATCH - 1, MICROBATCH, MICROBATCH + 1] {
             let mut expected = vec![0.0; case.parameters.len()];
-            for single in &record_gradients[..count] {
-                expected.iter_mut().zip(single).for_each(|(e, s)| *e += s);
+            for record_gradient in &record_gradients[..count] {
+                expected.iter_mut().zip(record_gradient).for_each(|(e, s)| *e += s);
             }
-            for order in [records.select(0..count), records.select((0..count).rev())] {
-                let found = case.clipped_sum(&order, clip);
+            for ordered_records in [records.select(0..count), records.select((0..count).rev())] {
+                let found = case.clipped_sum(&ordered_records, clip);
                 let error = distance(&found, &expected);
                 assert!(error <= 1e-12 * (1.0 + norm(&expected)), "{count} records: {error}");
             }
@@ -42,24 +42,24 @@ pub(super) fn an_empty_batch_is_exact_zeros(config: &SuiteConfig<'_>) {
 pub(super) fn wrong_shapes_are_refused(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random_records(5, 1.0, 30);
-        let wide = case.random_with_width(5, case.inputs + 1, 1.0, 31);
+        let too_wide = case.random_with_width(5, case.inputs + 1, 1.0, 31);
         let (trainer, parameters) = (&mut case.trainer, &case.parameters);
         let longer: Vec<f32> = parameters.iter().copied().chain([0.0]).collect();
-        for wrong in [&parameters[1..], &longer[..], &[]] {
+        for wrong_parameters in [&parameters[1..], &longer[..], &[]] {
             let batch = records.batch();
             let is_expected_error = |e| matches!(e, TrainerError::ParameterLength { .. });
-            assert!(trainer.clipped_gradient_sum(wrong, &batch, 1.0).is_err_and(is_expected_error));
-            assert!(trainer.gradient_sum(wrong, &batch).is_err_and(is_expected_error));
-            assert!(trainer.predict(wrong, batch.rows()).is_err_and(is_expected_error));
+            assert!(trainer.clipped_gradient_sum(wrong_parameters, &batch, 1.0).is_err_and(is_expected_error));
+            assert!(trainer.gradient_sum(wrong_parameters, &batch).is_err_and(is_expected_error));
+            assert!(trainer.predict(wrong_parameters, batch.rows()).is_err_and(is_expected_error));
         }
         let is_expected_error = |e| matches!(e, TrainerError::FeatureWidth { .. });
         assert!(
             trainer
-                .clipped_gradient_sum(parameters, &wide.batch(), 1.0)
+                .clipped_gradient_sum(parameters, &too_wide.batch(), 1.0)
                 .is_err_and(is_expected_error)
         );
-        assert!(trainer.gradient_sum(parameters, &wide.batch()).is_err_and(is_expected_error));
-        assert!(trainer.predict(parameters, wide.batch().rows()).is_err_and(is_expected_error));
+        assert!(trainer.gradient_sum(parameters, &too_wide.batch()).is_err_and(is_expected_error));
+        assert!(trainer.predict(parameters, too_wide.batch().rows()).is_err_and(is_expected_error));
         let empty = Rows::new(&[], case.inputs + 1).expect("no rows");
         assert!(trainer.predict(parameters, empty).is_err_and(is_expected_error));
         for clip in [0.0, -1.0, f64::NAN, f64::INFINITY] {

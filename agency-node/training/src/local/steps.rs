@@ -18,11 +18,12 @@ pub(super) struct ShuffledBatches<'a> {
     /// Pairs of source index and row.
     order: &'a mut [(u32, u32)],
     rng: &'a mut ChaCha20Rng,
-    /// Remaining epochs.
+    /// Number of epochs that have not yet started.
     epochs: u32,
     batch_size: usize,
     /// Number of records consumed in the current epoch.
     consumed: usize,
+    /// Scratch buffer for the row indices of consecutive records from one source.
     rows: Vec<u32>,
     inputs: Vec<f32>,
     labels: Vec<f32>,
@@ -36,6 +37,7 @@ impl<'a> ShuffledBatches<'a> {
         rng: &'a mut ChaCha20Rng,
         (epochs, batch_size): (u32, usize),
     ) -> Self {
+        // Start as if an epoch had just ended, so that the records are shuffled before the first batch.
         let consumed = order.len();
         let (rows, inputs, labels) = (Vec::new(), Vec::new(), Vec::new());
         Self { sources, norm, order, rng, epochs, batch_size, consumed, rows, inputs, labels }

@@ -13,7 +13,7 @@ pub const SUM_SLACK: f64 = 1e-9;
 
 /// Lower bound on the assumed norm of a unit's summed gradient, as a fraction of the sum of its records' norms. Even if
 /// the records' gradients cancel, their norms after clipping therefore add up to at most `1 / MIN_NORM_FRACTION` clip
-/// norms. [`unit_float_error`](crate::unit_float_error()) relies on it.
+/// norms. [`unit_float_error`](crate::unit_float_error()) relies on this bound.
 pub const MIN_NORM_FRACTION: f64 = 1.0 / 64.0;
 
 /// A validated clip norm, C.
@@ -126,6 +126,7 @@ mod tests {
         // bound.
         for computed in [0.0, -1e-3, 1e-3] {
             let factor = clip.factor_of_sum(computed, &[1e6, 1e6]).unwrap();
+            // The assumed norm is `MIN_NORM_FRACTION` (1/64) of the sum of the two norms (2000).
             assert!((factor - 64.0 / 2000.0).abs() < 1e-9, "{factor}");
         }
         // Two equal gradients: the bound is nearly exact.

@@ -119,6 +119,7 @@ mod tests {
             let mut total = first_term;
             for block in 0..16 {
                 let mut block_sum = 0.0;
+                // 85 units of three records fill one microbatch of 256 records.
                 for i in 0..85 {
                     let contribution = 1.0 - f64::from(block * 85 + i) * 1e-5;
                     block_sum += cancelling_term / 3.0;

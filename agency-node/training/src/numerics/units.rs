@@ -55,6 +55,7 @@ mod tests {
     fn unit_shares_one_weight_and_is_dropped_whole_if_not_finite() {
         let (values, labels) = ([0.0; 6], [0.0; 6]);
         let rows = Rows::new(&values, 1).unwrap();
+        // The six records form four privacy units, of one, two, two and one records.
         let batch = Batch::with_units(rows, &labels, &[1, 2, 2, 1]).unwrap();
         let weighting = Weighting::Clip(ClipNorm::new(1.0).unwrap());
         // These are the squared gradient norms of six records and two padding rows.
@@ -77,6 +78,7 @@ mod tests {
         assert_eq!(found.rows[3..5], [None, None]);
         assert!((found.rows[5].unwrap() - 0.25).abs() < 1e-8);
         assert_eq!(found.rows[6..], [None, None], "padding rows must have no weight");
+        // An error from the callback is returned unchanged.
         assert_eq!(weights(&batch, weighting, &norms, |_| Err(9)), Err(9));
     }
 }

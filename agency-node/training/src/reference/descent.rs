@@ -83,7 +83,8 @@ impl Descent {
             return Ok(());
         };
         check(width, labels)?;
-        // The density of the first batch selects the sparse or the dense path for all batches.
+        // All batches take the sparse path if at most half of the first batch's inputs are nonzero, and the dense path
+        // otherwise.
         if self.sparse_layer.inputs.nonzero_count() <= labels.len() / label_width * width / 2 {
             self.load_first_layer(shape, true);
             self.step(None, labels, learning_rate);
@@ -277,6 +278,8 @@ mod tests {
             let mut trainer = ReferenceTrainer::new(&model, inputs, outputs);
             let mut expected = tributary_job::ParameterLayout::from_model(&model, inputs, outputs)
                 .initial_parameters(3);
+            // Start with other parameters and a capacity of two rows, to check that `restart` replaces the parameters
+            // and enlarges the buffers.
             let mut descent =
                 Descent::new(&shape, &Target::classes(outputs), &vec![9.0; expected.len()], 2);
             descent.restart(&shape, &expected, rows);

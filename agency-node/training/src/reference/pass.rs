@@ -53,6 +53,7 @@ pub(super) struct LayerPass {
 impl Pass {
     /// Allocates buffers for microbatches of up to `rows` records.
     pub(super) fn new(shape: &MlpShape, rows: usize) -> Self {
+        // The buffers have `ROW_BLOCK` rows of padding, which the field `capacity` does not count.
         let capacity = rows + ROW_BLOCK;
         let layer = |layer: &LinearShape| LayerPass {
             inputs: Panels::new(capacity, layer.inputs),

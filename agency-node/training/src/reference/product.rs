@@ -115,8 +115,8 @@ impl Product<'_> {
                     let left = (left, first / LANES, row);
                     row += match out.len() {
                         n if n >= ROWS => tile::<S, ROWS, PARTS>(simd, left, right, start, out),
-                        // Each sum is limited by instruction latency, so a tile of one row takes as long as a tile of
-                        // eight. Cover the remaining rows with few tiles.
+                        // The speed of each sum is limited by instruction latency, so a tile of one row takes as long
+                        // as a tile of eight. Cover the remaining rows with few tiles.
                         14.. if ROWS > 14 => tile::<S, 14, PARTS>(simd, left, right, start, out),
                         12.. if ROWS > 12 => tile::<S, 12, PARTS>(simd, left, right, start, out),
                         10.. if ROWS > 10 => tile::<S, 10, PARTS>(simd, left, right, start, out),
@@ -265,8 +265,8 @@ mod tests {
                 let mut out = Panels::new(count + 1, width);
                 out.fill(&vec![5.0; (count + 1) * width]);
                 let (a, b) = (matrix(&left, count, inner), matrix(&right, inner, width));
-                let first = matrix(&start, 1, width);
-                product(&a, &b, Some(&first), Epilogue::Identity, count, &mut out);
+                let bias_row = matrix(&start, 1, width);
+                product(&a, &b, Some(&bias_row), Epilogue::Identity, count, &mut out);
                 let found = rows(&out, count + 1, width);
                 for (i, found) in found[..count * width].iter().enumerate() {
                     let (row, column) = (&left[i / width * inner..][..inner], i % width);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn relu_and_its_backward_pass_propagate_nan() {
+    fn relu_propagates_nan_and_its_backward_pass_treats_a_nan_output_as_active() {
         let one = matrix(&[1.0], 1, 1);
         let values = [-1.0, -0.0, 0.0, 2.0, f32::NAN];
         let left = matrix(&values, 5, 1);

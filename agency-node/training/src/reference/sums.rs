@@ -97,6 +97,7 @@ impl SumPartition<'_> {
     }
 }
 
+/// The SIMD kernel of `SumPartition::add`, which sums the outer products of weighted gradients and inputs.
 struct Outer<'a, 'b> {
     partition: &'a mut SumPartition<'b>,
     inputs: &'a Panels<f32>,
@@ -195,7 +196,7 @@ fn widen<S: Simd>(simd: S, inputs: &Panels<f32>, strip: usize, out: &mut [Strip]
 }
 
 /// Converts values to f64 and multiplies them by `factor`. The explicit SIMD multiplication keeps the compiler from
-/// emitting column gathers.
+/// vectorising across rows with slow gather instructions.
 #[inline(always)]
 pub(super) fn store_wide<S: Simd>(
     simd: S,

@@ -1,5 +1,5 @@
-//! The model description that is sent to the transformers trainer. It is the same for every model family that this
-//! trainer serves.
+//! The model description that is sent to the transformers trainer. Its format is the same for every model family that
+//! this trainer serves.
 
 use std::path::PathBuf;
 
@@ -36,7 +36,7 @@ pub struct AdapterRequest {
     pub image: Option<ImageShape>,
     /// The image format that the base model expects.
     pub pixels: Option<Pixels>,
-    /// Whether each block is recomputed in the backward pass.
+    /// Whether each transformer block's activations are recomputed in the backward pass to save memory.
     pub checkpointing: bool,
     /// The estimated device memory use in bytes. The trainer refuses a GPU with less free memory.
     pub device_bytes: u64,

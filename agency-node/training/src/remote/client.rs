@@ -36,6 +36,7 @@ const MAX_LOADING_REPORTS: usize = 16;
 pub struct RemoteTrainer {
     process: Arc<ProcessPool>,
     network: Network,
+    /// The number of model parameters.
     dimension: usize,
     outputs: usize,
     window_tokens: usize,

@@ -161,7 +161,9 @@ impl ProcessPool {
         Ok(self.lock_idle().connect(&self.program)?.info.clone())
     }
 
-    /// Performs a call, and retries once if the process dies. Calls are self-contained, so a retry is safe.
+    /// Performs a call, and retries once if the process dies. `exchange` sends the request and reads the response; it
+    /// receives the process's socket and an optional override of the thread count. Calls are self-contained, so a retry
+    /// is safe.
     pub(super) fn call<T>(
         &self,
         exchange: impl Fn(&mut UnixStream, Option<NonZeroUsize>) -> io::Result<T>,

@@ -49,6 +49,7 @@ mod tests {
         };
         let [_held_permit, released_permit] = [queue.enter(2), queue.enter(2)];
         std::thread::scope(|scope| {
+            // Callers are numbered by arrival. The two permits above were arrivals 1 and 2.
             for caller in 3..6 {
                 scope.spawn(move || enter_and_record(caller));
                 while queue.counts.lock().unwrap().0 < caller {

@@ -124,7 +124,8 @@ impl CalibrationRound<'_> {
             Response::Number | Response::Rate => 0,
         };
         let (score, truth) = (f64::from(scores[0]), f64::from(label[0]));
-        // Residual and curvature of a model with one output.
+        // The residual and the curvature (the residual's derivative with respect to the score) of a model with one
+        // output.
         let (residual, curvature) = match (self.statistic, self.response) {
             (Statistic::Totals, response) => {
                 vector[class] =

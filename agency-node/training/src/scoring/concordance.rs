@@ -117,12 +117,12 @@ mod tests {
                 .iter()
                 .map(|r| if r.2 { f32::from(r.1) } else { -f32::from(r.1) })
                 .collect();
-            let (mut twice, mut pairs) = (0u32, 0u32);
+            let (mut twice_concordant, mut pairs) = (0u32, 0u32);
             for a in &records {
                 for b in &records {
                     if a.2 && (a.1 < b.1 || a.1 == b.1 && !b.2) {
                         pairs += 1;
-                        twice += match a.0.cmp(&b.0) {
+                        twice_concordant += match a.0.cmp(&b.0) {
                             std::cmp::Ordering::Greater => 2,
                             std::cmp::Ordering::Equal => 1,
                             std::cmp::Ordering::Less => 0,
@@ -130,7 +130,7 @@ mod tests {
                     }
                 }
             }
-            let expected = (pairs > 0).then(|| f64::from(twice) / 2.0 / f64::from(pairs));
+            let expected = (pairs > 0).then(|| f64::from(twice_concordant) / 2.0 / f64::from(pairs));
             match (concordance(&risks, &labels), expected) {
                 (Some(a), Some(b)) => prop_assert!((a - b).abs() < 1e-12),
                 (a, b) => prop_assert_eq!(a, b),

@@ -109,6 +109,7 @@ mod tests {
         assert_eq!(accuracy(&[0.1, 0.6, 0.5, 0.4], &labels), Some(0.5));
         let expected = -(0.9f64.ln() + 0.2f64.ln()) / 2.0;
         assert!((log_loss(&[0.1, 0.2], &[0.0, 1.0]).unwrap() - expected).abs() < 1e-7);
+        // Clamping limits a record's loss to -ln(1e-7), which is about 16.1.
         assert!(log_loss(&[0.0, 1.0], &[1.0, 0.0]).unwrap() < 17.0);
     }
 
@@ -152,6 +153,8 @@ mod tests {
             proptest::collection::vec((0u8..6, any::<bool>()), 2..40)) {
             let scores: Vec<f32> = pairs.iter().map(|(s, _)| f32::from(*s)).collect();
             let labels: Vec<f32> = pairs.iter().map(|(_, y)| f32::from(u8::from(*y))).collect();
+            // `total` counts the pairs of a positive and a negative record, and `twice` those in which the positive
+            // record scores higher. Both counts are doubled, so that a tie can add half a pair.
             let (mut twice, mut total) = (0u32, 0u32);
             for (s, y) in &pairs {
                 for (t, z) in &pairs {

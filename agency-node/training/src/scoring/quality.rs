@@ -324,6 +324,7 @@ mod tests {
         let mut uniform = || f64::from(rng.next_u32()) / 4_294_967_296.0;
         let persons = 4000;
         for _ in 0..persons {
+            // A person's logits are uniform in an interval of width `spread` around `middle`.
             let (middle, spread) = (8.0 * uniform() - 4.0, 3.0 * uniform());
             let mut unit_vector = vec![0.0; 2 * BIN_COUNT + 1];
             for _ in 0..RECORDS {
@@ -344,6 +345,8 @@ mod tests {
         };
         let accuracy = |sum: &[f64]| correct(sum).0 / correct(sum).1;
         let truth = accuracy(&averaged);
+        // Returns the accuracy's root-mean-square error with `held_out` persons. The noise term is a first-order
+        // approximation: correct and incorrect predictions have `BIN_COUNT` noisy counts each.
         let error = |sum: &[f64], held_out: f64| {
             let (bias, units) =
                 (accuracy(sum) - truth, correct(sum).1 / f64::from(persons) * held_out);
@@ -363,13 +366,15 @@ mod tests {
             add_clipped(&unit_vector, ClipNorm::new(RECORD_NORM).unwrap(), &mut total);
             total[..4].iter().sum::<f64>()
         };
+        // Each vector has four counts and a loss. Clipping scales their norms, 4 and 2, to `RECORD_NORM` = sqrt(2).
         let (same_bin, distinct_bins) = ([4.0, 0.0, 0.0, 0.0, 0.0], [1.0, 1.0, 1.0, 1.0, 0.0]);
         assert!((clipped_count(same_bin) - 2.0_f64.sqrt()).abs() < 1e-6);
         assert!((clipped_count(distinct_bins) - 8.0_f64.sqrt()).abs() < 1e-6);
     }
 
     /// A model that predicts values of its own row reuses the language models' format: its predicted values count as
-    /// incorrect tokens, with their squared error as the loss.
+    /// incorrect tokens, with their squared error as the loss. An error of 2 over four values adds `2 / 4 / LOSS_CAP` =
+    /// 0.0625.
     #[test]
     fn numeric_record_adds_a_count_and_its_mean_squared_error() {
         let contribution_of =
@@ -389,6 +394,7 @@ mod tests {
     fn window_contribution_is_scaled_by_length_and_loss_is_capped() {
         let contribution_of =
             |nats, tokens, correct| window_contribution(&TokenLosses { nats, tokens, correct }, 8);
+        // Six of eight tokens are incorrect, and the mean loss of 2 nats is a quarter of `LOSS_CAP`.
         assert_eq!(contribution_of(16.0, 8, 2), [0.75, 0.25, 0.25]);
         // Half a window has half the weight, and the loss is capped.
         assert_eq!(contribution_of(4.0, 4, 4), [0.0, 0.5, 0.0625]);

@@ -70,6 +70,7 @@ impl Sizes {
             }
             ModelSpec::Transformers(model) => {
                 let base = &model.resolved.architecture;
+                // A sequence-to-sequence model has two stacks of blocks: an encoder and a decoder.
                 let stacks = if base.task == Task::Seq2seq { 2 } else { 1 };
                 let adapted_blocks = model.lora.blocks(base.layers).len() as u32;
                 Some(Self {
@@ -160,6 +161,7 @@ pub(super) mod tests {
         };
         let mixed = footprint(Precision::Mixed, None);
         assert!(mixed.checkpointing && mixed.total_bytes() < 24_000_000_000, "{mixed:?}");
+        // Each of the base model's parameters takes 2 bytes in bfloat16.
         assert_eq!(mixed.base_bytes, 2 * 8_030_261_248);
         assert!(footprint(Precision::FourBit, None).total_bytes() < 13_000_000_000);
         assert!(footprint(Precision::Mixed, Some(false)).total_bytes() > 40_000_000_000);

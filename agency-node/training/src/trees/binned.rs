@@ -140,15 +140,15 @@ impl BinnedTable {
     ) {
         leaves.clear();
         leaves.resize(records.len(), 0);
-        for (level, split) in splits.iter().rev().enumerate() {
+        for (bit_index, split) in splits.iter().rev().enumerate() {
             match &self.columns[split.column] {
                 Column::Narrow(bin_indices) => {
-                    mark_right(&bin_indices[records.clone()], &split.right, 1 << level, leaves)
+                    mark_right(&bin_indices[records.clone()], &split.right, 1 << bit_index, leaves)
                 }
                 Column::Wide(bin_indices) => {
                     for (leaf, bin_index) in leaves.iter_mut().zip(&bin_indices[records.clone()]) {
                         *leaf |=
-                            u16::from(split.right.get(*bin_index as usize) == Some(&true)) << level;
+                            u16::from(split.right.get(*bin_index as usize) == Some(&true)) << bit_index;
                     }
                 }
             }
@@ -200,6 +200,7 @@ mod tests {
 
     #[test]
     fn every_selection_of_records_gets_the_same_leaves() {
+        // The table has a numeric column, and two categorical columns with 40 and 300 categories.
         let trees = Trees { columns: vec![0, 40, 300], ..Trees::default() };
         let cell = |record: usize, column: usize| match (column, record % 11) {
             (_, 0) => f32::NAN,
@@ -230,6 +231,7 @@ mod tests {
             Vec::new(),
         ];
         for rows in selections {
+            // `leaves` must overwrite this stale value.
             let mut found = vec![9];
             table.leaves(&splits, &Selection::new(&rows), &mut found);
             assert_eq!(found, rows.iter().map(leaf).collect::<Vec<u16>>());

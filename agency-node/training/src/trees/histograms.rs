@@ -49,8 +49,8 @@ struct Block {
     sketches: Vec<i64>,
 }
 
-/// Number of columns whose histograms are filled in one pass over the records. Their additions are independent, so the
-/// processor can overlap them.
+/// Number of columns whose histograms are filled in one pass over the records. Additions to different histograms are
+/// independent, so the processor can overlap them.
 const COLUMNS_PER_PASS: usize = 4;
 
 impl<'a> HistogramSum<'a> {
@@ -114,7 +114,8 @@ impl<'a> HistogramSum<'a> {
         }
     }
 
-    /// Computes and clips the privacy units' derivatives. A unit's norm is bounded by the sum of its records' norms.
+    /// Computes and clips the privacy units' derivatives. Clipping uses the sum of the norms of a unit's records, which
+    /// is an upper bound on the unit's norm. `counts` accumulates the numbers of non-finite and of unclipped units.
     fn clip_block(
         &self,
         records: &CachedRecords,
@@ -264,12 +265,12 @@ impl<'a> HistogramSum<'a> {
             for (query, (column, buckets)) in stage.queries.iter().enumerate() {
                 let start = self.layout.histogram(stage_index, query).start / WIDTH;
                 if let Some(bins) = gathered.get(column) {
-                    let mut cells = [0; 256];
-                    cells
+                    let mut sum_index_by_bin = [0; 256];
+                    sum_index_by_bin
                         .iter_mut()
                         .zip(buckets)
-                        .for_each(|(cell, bucket)| *cell = (start + usize::from(*bucket)) as u32);
-                    narrow_columns.push((&bins[..], cells));
+                        .for_each(|(sum_index, bucket)| *sum_index = (start + usize::from(*bucket)) as u32);
+                    narrow_columns.push((&bins[..], sum_index_by_bin));
                     continue;
                 }
                 for ((row, leaf), value) in rows.iter().zip(&leaves).zip(values) {
@@ -297,10 +298,10 @@ fn add_columns<const WIDTH: usize, const COLUMNS: usize>(
     let (bins, values) =
         (columns.each_ref().map(|(bins, _)| &bins[..leaves.len()]), &values[..leaves.len()]);
     for index in 0..leaves.len() {
-        let (leaf, value) = (usize::from(leaves[index]) * BUCKETS, values[index]);
+        let (leaf_offset, value) = (usize::from(leaves[index]) * BUCKETS, values[index]);
         for column in 0..COLUMNS {
             add(
-                &mut sums[leaf + columns[column].1[usize::from(bins[column][index])] as usize],
+                &mut sums[leaf_offset + columns[column].1[usize::from(bins[column][index])] as usize],
                 &value,
             );
         }

@@ -43,6 +43,7 @@ pub struct TreesTrainer {
     survival_times: Option<SurvivalTimes>,
     outcomes: Outcomes,
     outputs: usize,
+    /// The number of model parameters.
     dimension: usize,
     threads: NonZeroUsize,
     cache: OutputCache,
@@ -112,7 +113,8 @@ impl TreesTrainer {
     }
 }
 
-/// Computes a training round's gradient sum, as histograms or per leaf, depending on the tree-growing method.
+/// Computes a training round's gradient sum, as histograms or per leaf, depending on the tree-growing method. `labels`
+/// returns the labels of the given rows, and the number of values per label.
 fn sum_round(
     (trees, target, forest, weighting): (&Trees, &Target, &Forest<'_>, Weighting),
     records: &CachedRecords,

@@ -114,6 +114,8 @@ impl<'a> ForestProbe<'a> {
             for (tree_index, mask) in &self.trees_by_column[column] {
                 let tree = &self.trees[*tree_index];
                 let bits = tree.leaves[*source] & mask;
+                // `leaf & keep_mask | old_bits` is the leaf that `outputs` currently reflects: the row's original leaf
+                // for the first source row, and afterwards its leaf with the previous source row's value.
                 let (keep_mask, old_bits) = match previous {
                     Some(previous) if tree.leaves[previous] & mask == bits => continue,
                     Some(previous) => (!mask, tree.leaves[previous] & mask),

@@ -46,7 +46,7 @@ enum Projection {
         contrasts: CentredContrasts,
         /// The squared norm of each leaf's features (its coefficients in the contrasts), `[tree][leaf]`.
         squares: Vec<f64>,
-        /// The factor applied to gradients.
+        /// The factor applied to gradients, `1 / Forest::gradient_scale`. It is unrelated to the gain of a split.
         gain: f32,
     },
 }
@@ -57,7 +57,9 @@ struct FixedPointSum {
     single_record: Vec<i64>,
     /// The sum over multi-record units, already projected.
     multi_record: Vec<i64>,
+    /// The number of privacy units that were left out because their norm is not finite.
     non_finite: usize,
+    /// The number of privacy units whose clip factor was 1.
     unclipped: usize,
 }
 

@@ -234,7 +234,8 @@ impl Overview {
         })
     }
 
-    /// Builds the text output. `key` and `release_key` are the fingerprints of the signing key and the release key.
+    /// Builds the text output. `key` and `release_key` are the fingerprints of the aggregator's signing key and of the
+    /// key that signs model releases.
     fn sections(&self, key: &str, release_key: Option<&str>) -> Vec<Section> {
         let state = match (&self.service, &self.problem) {
             (Some(_), None) => "serving",

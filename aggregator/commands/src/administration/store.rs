@@ -162,6 +162,7 @@ async fn check(dir: &DataDir) -> anyhow::Result<()> {
         let is_finished = jobs
             .iter()
             .any(|job| job.id == *id && matches!(job.state, JobState::Done | JobState::Failed));
+        // A lost object without a round belongs to the job's model, not to a sum.
         let has_all_sums = objects.iter().all(|object| object.round.is_none());
         message += &format!("\n  {}", remedy(id, is_finished, has_all_sums));
     }

@@ -14,7 +14,7 @@ use super::{Client, collect_stream, job_request, status_to_error};
 
 impl Client {
     /// Queues a job, and returns its identifier and notes for the submitter. `from_job` names a finished job whose
-    /// model it continues.
+    /// model the new job continues to train.
     ///
     /// # Errors
     /// If the call fails, or the aggregator is too old to support `from_job`.
@@ -60,6 +60,7 @@ impl Client {
                 submission.job.as_str()
             );
         }
+        // If the aggregator chose the defaults itself, its notes replace those about the values chosen here.
         if let Some(default_notes) = submission.default_notes {
             notes = default_notes.into_iter().map(Text::into_string).collect();
         }

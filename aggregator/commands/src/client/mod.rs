@@ -125,7 +125,7 @@ impl Client {
 
 /// Renews the certificate if that is due, and updates the trusted authorities. Failures are not fatal, because the
 /// current certificate still works. `extends_validity` states whether a new certificate would expire later than the
-/// current one.
+/// current one, which is not the case for an identity from the portal.
 async fn refresh_credentials(
     folder: &Path,
     channel: &Channel,
@@ -135,7 +135,8 @@ async fn refresh_credentials(
 ) {
     let is_due =
         extends_validity && credentials.renewal_due().is_ok_and(|due| SystemTime::now() >= due);
-    // The refresh call may fail, for example if the aggregator cannot write its state. The next command retries it.
+    // Fetching the credential status may fail, for example if the aggregator cannot write its state. The next command
+    // retries it.
     let refreshed = renew::fetch_credential_status(channel.clone(), &credentials).await.ok();
     let folder_name = folder.display();
     let (new_credentials, failure_note) =

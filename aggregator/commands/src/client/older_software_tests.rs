@@ -115,6 +115,7 @@ async fn evaluations_use_the_whole_budget_only_if_every_agency_accounts_for_them
     let noise = |spec: &JobSpec| spec.evaluation.unwrap().noise_multiplier;
     aggregator.store.put_manifest_version("north", 11).await.unwrap();
     let (queued, notes) = aggregator.submit(&job, None).await;
+    // Evaluations now get a tenth of the privacy budget, which needs about three times as much noise.
     assert!(noise(&queued) > 2.9 * noise(&job), "{queued:?}");
     assert!(notes.contains("north") && notes.contains("share the budget with training"), "{notes}");
 
@@ -210,5 +211,6 @@ fn default_trees_per_round_of_a_wide_table_fits_an_explicit_tree_count() {
     let text = job_with_defaults(&format!("{TREES}\ntrees = 1000"), PRIVATE).to_toml().unwrap();
     let wide = JobSpec::from_toml(&(text + &(0..200).map(column).collect::<String>())).unwrap();
     let trees = wide.model.family().forest().unwrap();
+    // 1000 trees in 50 rounds allow 20 trees per round, which is below the default for this many columns.
     assert_eq!((trees.method, trees.trees, trees.trees_per_round), (Method::Centred, 1000, 20));
 }

@@ -163,6 +163,7 @@ impl ShowRoster {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let mut client = self.target.open().await?;
         let enrolled = client.agencies().await?.into_iter().filter(|agency| !agency.revoked);
+        // The fingerprint covers neither `invited` nor `unix_seconds`, so both get placeholder values.
         let roster = Roster {
             members: enrolled.map(|agency| (agency.agency, agency.signing_key)).collect(),
             invited: BTreeSet::new(),

@@ -54,8 +54,8 @@ impl Portal {
     }
 }
 
-/// Creates a sign-in link for a user, on the aggregator's own machine. The user is registered too, so that the role can
-/// be revoked.
+/// Creates a sign-in link for a user, on the aggregator's own machine. The user is also added to the aggregator's list
+/// of users, so that the user's role can be revoked.
 pub(crate) async fn create_link(
     dir: &DataDir,
     member: &Member,

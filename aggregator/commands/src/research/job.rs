@@ -231,6 +231,7 @@ fn parse_state_filter(text: &str) -> Result<String, String> {
 }
 
 impl JobArg {
+    /// Holds, resumes or retires the job, or moves it to the front of the queue, and prints a confirmation.
     async fn arrange(self, target: &TargetArgs, arrangement: JobAction) -> anyhow::Result<()> {
         target.open().await?.arrange(&self.job, arrangement).await?;
         println!("job {} is {}", self.job, queue::describe_arrangement(arrangement));

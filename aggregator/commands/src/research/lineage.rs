@@ -126,6 +126,7 @@ mod tests {
         std::fs::write(&table, "age,stay,returned\n1,2,yes\n").unwrap();
         let message = format!("{:#}", read_job_hash(&table).unwrap_err());
         assert!(message.contains("table.csv is not an exported model file"), "{message}");
+        // The CSV file's first eight bytes are read as a safetensors header length, which is too large.
         assert_eq!(message.matches("too large").count(), 1, "{message}");
     }
 }

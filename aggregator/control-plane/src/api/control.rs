@@ -76,7 +76,8 @@ pub enum ServiceLocation {
 }
 
 impl ControlService {
-    /// Creates the control service for a command that opens the state directly, whether or not a daemon is running.
+    /// Creates the control service for a command that opens the data directory and the store directly, whether or not a
+    /// daemon is running.
     pub async fn standalone(dir: &DataDir) -> anyhow::Result<Self> {
         let config = dir.config()?;
         Ok(Self {
@@ -126,6 +127,7 @@ impl Control for ControlService {
         }
         let from_job = parsed.from_job.as_ref().map(JobName::as_str);
         let (submitter, actor) = (caller.submitter(), self.actor(&caller));
+        // Operators and local callers, for whom `required_owner` is `None`, have no queue quota.
         if caller.required_owner().is_some() {
             submission::check_queue_quota(&self.store, &submitter).await?;
         }

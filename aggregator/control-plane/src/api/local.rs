@@ -1,8 +1,8 @@
 //! Local access to the control service through a Unix socket in the data directory. If no service listens on the
 //! socket, a command starts the control service in its own process.
 //!
-//! Only root and the service's account may connect. They can read the keys anyway, so they may do everything. This
-//! module only provides the connection, and must contain no code for a specific API method.
+//! Only root and the service's account may connect. Both can read the aggregator's private keys anyway, so they may
+//! call every API method. This module only provides the connection, and must contain no code for a specific API method.
 
 use hyper_util::rt::TokioIo;
 use tokio::io::DuplexStream;
@@ -39,7 +39,7 @@ pub async fn connect_in_process(dir: &DataDir) -> anyhow::Result<Channel> {
     Ok(endpoint().connect_with_connector(connect).await?)
 }
 
-/// Adds the caller's account to the request's extensions.
+/// Adds the caller's operating system account to the request's extensions.
 #[expect(clippy::unnecessary_wraps, reason = "tonic requires an interceptor to return a Result")]
 fn attach_account(mut request: Request<()>) -> Result<Request<()>, Status> {
     let account = LocalAccount::from_request(&request);

@@ -59,7 +59,8 @@ pub fn dataset(entry: &Entry, card: &DatasetCard) -> Value {
     put("datePublished", json!(facts.date));
     put("version", json!(format!("{}.0.0", facts.version)));
     put("license", json!(card.terms.describe()));
-    // The citation ends with the version number and the date of the dataset card. Its wording is fixed.
+    // The citation ends with the version number and the date of the dataset card. The citation is part of the exported
+    // JSON, so its wording must not change.
     let cite = format!(
         "{agency}: {}. Dataset {name}, card {} of {}.",
         card.title, facts.version, facts.date

@@ -1,8 +1,8 @@
 //! The policy limits that agencies publish in the catalogue: their visibility to each user, and their text form.
 //!
 //! A dataset's remaining privacy budget falls with every job, so it would reveal when another project runs jobs and how
-//! much it spends. The remaining budget is therefore withheld from a user if a project hidden from them may use the
-//! same budget.
+//! much it spends. The remaining budget is therefore withheld from a user if a project that this user cannot see may
+//! use the same budget.
 
 use std::collections::BTreeMap;
 

@@ -133,7 +133,7 @@ impl Entry {
         format!("{}/{}", self.report.agency, self.report.dataset)
     }
 
-    /// Returns the entry as JSON, with the key and signature that verify it.
+    /// Returns the entry as JSON, with the key and signature that verify its dataset card.
     pub fn to_json(&self) -> Value {
         let signature = self.report.card.as_ref().filter(|_| self.card.is_some());
         json!({

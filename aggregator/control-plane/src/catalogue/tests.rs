@@ -115,6 +115,7 @@ fn listing_and_card_show_agencies_terms_and_columns() {
 
 #[test]
 fn a_reader_sees_own_studies_beside_the_datasets() {
+    // The fixture's study has a third agency, which refused. Its approvals expire in 2096, and the study ends in 2999.
     let (entry, own_studies) = (entry("cdc", "flights", Some(CARD)), [approved(&["cdc", "va"])]);
     let access = |own_studies: &[StudyStatus]| text::describe_access(&entry, own_studies);
     assert!(
@@ -178,6 +179,7 @@ async fn search_finds_only_offered_datasets() {
         find(&View::unrestricted(&store), &CatalogueSearch::parse_dataset("nih/toys").unwrap())
             .await
             .unwrap();
+    // `away` means that the agency's node is disconnected.
     assert!(toys.len() == 1 && toys[0].card.is_none() && toys[0].report.away);
     let session = ConnectedAgency { agency: "nih".into(), since: 1, software: "0.1.0".into() };
     store.change_connected("", &[session], None).await.unwrap();
@@ -219,5 +221,6 @@ fn dcat_and_croissant_exports_have_the_required_fields() {
     let ids: Vec<&Value> = fields.iter().map(|field| &field["@id"]).collect();
     assert_eq!(ids, ["records/dep_delay", "records/origin~20~2F~20airport"]);
     assert_eq!(fields[1]["source"]["extract"]["column"], "origin / airport");
+    // `CARD` marks this column as hidden.
     assert!(!croissant.to_string().contains("tail_number"));
 }

@@ -19,9 +19,9 @@ pub struct ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// Validates the section. `has_server` states whether PostgreSQL is configured.
-    pub(super) fn check(&self, has_server: bool) -> Result<(), String> {
-        if !has_server {
+    /// Validates the section. `has_postgres` states whether PostgreSQL is configured.
+    pub(super) fn check(&self, has_postgres: bool) -> Result<(), String> {
+        if !has_postgres {
             return Err(
                 "[cluster]: several processes need PostgreSQL: set `database` under [store]".into(),
             );

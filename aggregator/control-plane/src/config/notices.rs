@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 /// The kinds of notification that the aggregator sends, by their names in `[[follow]]`. The first four concern jobs
 /// (`ended` means completed successfully), `revoked` and `enrolled` concern members of the federation, and `withdrawn`
-/// concerns a dataset. `certificate-ends` warns that a certificate expires soon.
+/// concerns a dataset. `certificate-ends` warns that a certificate expires soon. `agency-away` and `agency-back` report
+/// that an agency is disconnected or has reconnected.
 pub const NOTICE_KINDS: [&str; 14] = [
     "waits",
     "ended",

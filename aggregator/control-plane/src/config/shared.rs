@@ -131,6 +131,7 @@ mod tests {
             ("10.0.0.1", "10.0.0.2"),
             ("t@localhost/t\"", "other@localhost/t\", ca = 'ca.pem', password_file = 'secret'"),
             ("/srv/objects", "srv/objects/"),
+            // `step_seconds` is shared, but omitting it changes nothing, because its default is 30.
             ("step_seconds = 30, drain_seconds = 15", "drain_seconds = 1"),
             ("nih.pem", "/etc/nih.pem"),
             ("hosts =", "log_json = true\nportal = { listen = '127.0.0.1:80' }\nhosts ="),

@@ -40,7 +40,8 @@ pub fn check_token_validity(valid_hours: u32) -> Result<(), OperationError> {
     Ok(())
 }
 
-/// Generates a one-time token and stores its hash.
+/// Generates a one-time token and stores its hash. `authority` is the fingerprint of the aggregator's certificate
+/// authority.
 ///
 /// # Errors
 /// [`OperationError::Invalid`] if the validity is zero or the random generator fails.

@@ -18,6 +18,7 @@ pub async fn all(store: &Store) -> Result<Vec<AgencyReport>, OperationError> {
     certificates.retain(|c| c.revoked_at.is_none() && c.certificate.ends_at >= now);
     let report = |agency: tributary_store::Agency| {
         let mut valid_certificates = certificates.iter().map(|c| &c.certificate);
+        // The store lists the newest certificates first.
         let newest = valid_certificates
             .find(|c| c.member == agency.name)
             .and_then(|c| Some((Serial::new(&c.serial)?, u64::try_from(c.ends_at).unwrap_or(0))));
@@ -60,6 +61,7 @@ mod tests {
             renewed_from: None,
             ends_at: 4_000_000_000,
         };
+        // In Unix seconds, the token expires at 9, the agency enrols at 1, and its certificate is revoked at 2.
         store.put_token(&[1; 32], "va", 9).await.unwrap();
         store.enrol(&[1; 32], Some(&[7; 32]), &certificate, 1).await.unwrap().unwrap();
         let line = async || agency_line(&all(&store).await.unwrap()[0]);

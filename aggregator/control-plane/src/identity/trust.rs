@@ -360,6 +360,7 @@ mod tests {
     async fn revoking_a_certificate_ends_sessions_begun_before_it() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
+        // Times are Unix seconds: the token expires at 100, ada enrols at 10, and her certificate is revoked at 20.
         store.put_token(&[1; 32], "auditor/ada", 100).await.unwrap();
         let certificate = NewCertificate {
             member: "auditor/ada".into(),

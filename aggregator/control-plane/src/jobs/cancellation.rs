@@ -70,6 +70,7 @@ mod tests {
         store.submit("toy-4", "toy", JOB, LOCAL, 1, None).await.unwrap();
         let hash = |text: &[u8]| tributary_job::JobHash::from_canonical(text).to_string();
         let (unique_hash, shared_hash) = (hash(b"one"), hash(b"two"));
+        // A hash prefix needs at least 8 digits.
         for name in ["toy-1", &unique_hash, &unique_hash[..12], &unique_hash[..8].to_uppercase()] {
             assert_eq!(
                 resolve_job(&View::unrestricted(&store), name).await.unwrap().id,

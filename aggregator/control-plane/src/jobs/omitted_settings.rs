@@ -99,7 +99,8 @@ mod tests {
         let (small_data_job, notes) = choose(offers_from_all(200));
         assert!(notes.contains("rounds = ") && !notes.contains("assumed"), "{notes}");
         assert_eq!(small_data_job, spec.with_resolved_defaults(&[200; 5]));
-        // A single declared count is assumed for all agencies, and counts of other datasets are ignored.
+        // If only one agency has declared a count, that count is assumed for the others. Counts of other datasets are
+        // ignored.
         let (single_offer_job, notes) = choose(vec![offer(&agencies[0], &dataset, 200)]);
         assert!(notes.contains("200 records each are assumed"), "{notes}");
         assert_eq!(single_offer_job, small_data_job);

@@ -1,6 +1,6 @@
 //! Queue positions, and the operations that hold, resume, prioritise and retire jobs. To *retire* a finished job is to
-//! hide it from listings. Local and remote calls share this code, and the caller's role is checked before they reach
-//! it.
+//! hide it from listings. Local and remote calls share this code, and the caller's role is checked before this code
+//! runs.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -287,6 +287,8 @@ mod tests {
         store.submit("a", "toy", "spec", "local", 1, None).await.unwrap();
         let training = Some((JobState::Training, String::new()));
         store.commit("a", &Commit { state: training, ..Commit::default() }).await.unwrap();
+        // With SQLite there is one aggregator process, whose name is empty. The job's status must not reveal the object
+        // store's address.
         let (process, problem) = (String::new(), "s3://secret-place: refused".to_owned());
         let outage = Outage { process, kind: OutageKind::ObjectStore, problem };
         store.report_outage(&outage, Duration::from_secs(600)).await.unwrap();

@@ -1,8 +1,9 @@
 //! Moves a finished job's data from the store to an evidence folder, and restores it from there.
 //!
-//! The folder holds the output of `aggregator job export`, plus `job.json`. It is verified as an auditor would verify
-//! it before anything is removed from the store. The model is not written, because replaying the sums rebuilds it byte
-//! for byte. A copy of the last certified model state is added to the folder only if the evidence fails verification.
+//! The folder holds the output of `aggregator job export`, plus `job.json`. Before anything is removed from the store,
+//! the folder is verified with the checks that an auditor would run. The model is not written, because replaying the
+//! sums rebuilds it byte for byte. A copy of the last certified model state is added to the folder only if the evidence
+//! fails verification.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -99,7 +100,7 @@ pub async fn archive(
     Ok(ArchivedJob { folder, defect })
 }
 
-/// Checks the conditions for archiving that depend only on the job's row.
+/// Checks the conditions for archiving that depend only on the job's database row.
 ///
 /// # Errors
 /// With the reason why the job cannot be archived.

@@ -6,13 +6,13 @@ use tributary_job::{ModelState, Normalisation, Operation, Plan};
 use tributary_store::{Store, StoreError};
 
 /// Builds the state after `completed` rounds, without parameters. A model card needs only the state's round count,
-/// evaluations and fairness sums. `sums` are those of the evaluation rounds and `group_sums` those of the fairness
+/// evaluations and fairness sums. `sums` are those of the evaluation rounds and `fairness_round_sums` those of the fairness
 /// rounds, each with its round number.
 pub fn state_without_parameters(
     plan: &Plan,
     completed: u32,
     sums: &[(u32, Vec<u8>)],
-    group_sums: &[(u32, Vec<u8>)],
+    fairness_round_sums: &[(u32, Vec<u8>)],
 ) -> ModelState {
     let evaluations = plan.rules.map(|rules| {
         let sums = decode_sums(plan, sums);
@@ -30,7 +30,7 @@ pub fn state_without_parameters(
         normalisation: Normalisation::identity(0),
         clip_factor: None,
         evaluations,
-        kept_sums: plan.gate.as_ref().map(|_| decode_sums(plan, group_sums)),
+        kept_sums: plan.gate.as_ref().map(|_| decode_sums(plan, fairness_round_sums)),
     }
 }
 

@@ -37,7 +37,7 @@ pub async fn run(
     metrics: FollowMetrics,
 ) -> Infallible {
     // Start the follower (the task that sends audit events to the targets) first, so that a new target receives the
-    // events detected now.
+    // events that `EventWatcher` detects at start-up.
     let _follower = loop {
         match start(&dir, &config, &store, &metrics).await {
             Ok(follower) => break follower,

@@ -48,6 +48,7 @@ impl Fixture {
         let (key, issuer) = ([number; 32], "ours".to_owned());
         let (member, serial) = (member.to_owned(), format!("{number:02}"));
         self.store.put_token(&key, &member, 1).await.unwrap();
+        // Only agencies have a signing key. A user's name has the form `role/name`.
         let signing_key = (!member.contains('/')).then_some(&key);
         let certificate =
             NewCertificate { member, serial, key, issuer, renewed_from: None, ends_at };
@@ -205,7 +206,7 @@ async fn wait_event_is_logged_with_its_cause_only_if_the_job_makes_no_progress()
     fixture.add_job("a", JobState::Training, "").await;
     let (store, mut watcher, mut now) =
         (fixture.store.clone(), fixture.new_watcher(), Instant::now());
-    // Polls three times, ten minutes apart, with the job at the given round each time.
+    // Polls once for each element of `rounds`, ten minutes apart, with the job paused at that round.
     let mut poll = async |pause: PauseReason, rounds: [u32; 3]| {
         for round in rounds {
             let (phase, pause) = (JobPhase::Waiting, Some(pause.clone()));
@@ -217,6 +218,7 @@ async fn wait_event_is_logged_with_its_cause_only_if_the_job_makes_no_progress()
         }
     };
     let too_few = PauseReason::TooFewAgencies { agencies: Vec::new() };
+    // Nothing is logged while the job only waits for another job (`Turn`), or while its round advances.
     poll(PauseReason::Turn, [1, 1, 1]).await;
     poll(too_few.clone(), [2, 3, 4]).await;
     assert_eq!(fixture.new_notifications().await, [""; 0]);

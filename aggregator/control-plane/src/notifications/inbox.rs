@@ -36,9 +36,9 @@ pub struct Item {
     pub at: String,
     /// `job-done`, `job-failed`, `job-cancelled`, `study-approved` or `study-refused`.
     pub kind: String,
-    /// The job's identifier, if it is about a job.
+    /// The job's identifier, if the notification is about a job.
     pub job: Option<String>,
-    /// The study's hash, if it is about a study.
+    /// The study's hash, if the notification is about a study.
     pub study: Option<String>,
     /// A description of the event. It may quote untrusted text from other people.
     pub text: String,

@@ -135,6 +135,7 @@ async fn mail_goes_only_to_a_confirmed_address_and_not_after_opting_out() {
         .unwrap();
     fixture.fail_job("third", ADA, None, "no luck").await;
     assert_eq!(fixture.deliver_mail().await, [""; 0]);
+    // Ada's inbox lists all three failures, including the two that were not mailed.
     assert_eq!(
         (fixture.inbox_texts(ADA).await.len(), fixture.inbox_texts(EVE).await.len()),
         (3, 0)

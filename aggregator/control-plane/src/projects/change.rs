@@ -1,6 +1,6 @@
 //! Creates projects, changes their members and closes them. Callers are authorised before they reach this module.
 //!
-//! Each operation takes several writes, and can be repeated after an interruption.
+//! Each operation makes several separate database writes, and can be repeated after an interruption.
 
 use tributary_job::catalogue::{StudyRequester, study_digest};
 use tributary_store::{Store, StoreError, StoredProject, StoredStudy};
@@ -16,7 +16,7 @@ use crate::project_file::{GROUP_PREFIX, Project, ProjectDefinition, check_member
 use crate::unix_now;
 use crate::view::View;
 
-/// Applies a change on behalf of `who`, a role and name, and returns notes for that user.
+/// Applies a change on behalf of `who`, a role and name such as `operator/ada`, and returns notes for that user.
 ///
 /// # Errors
 /// [`OperationError::Invalid`] for invalid input, [`OperationError::Unknown`] for an unknown project or member, and

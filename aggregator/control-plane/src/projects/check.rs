@@ -28,14 +28,14 @@ pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, Opera
             project.project.epsilon
         )));
     }
-    let missing =
+    let not_joined =
         spec.agencies.iter().filter(|a| project.exclusion_reason(a, &spec.dataset).is_some());
-    let missing: Vec<&str> = missing.map(String::as_str).collect();
+    let not_joined: Vec<&str> = not_joined.map(String::as_str).collect();
     let note = format!(
         "note: the job waits for {} to join project {name}; `aggregator project show {name}` shows their decisions",
-        missing.join(", ")
+        not_joined.join(", ")
     );
-    Ok(if missing.is_empty() { Vec::new() } else { vec![note] })
+    Ok(if not_joined.is_empty() { Vec::new() } else { vec![note] })
 }
 
 /// Checks a study against its project, and limits its end date to the project's. A study that names no agencies is
@@ -109,7 +109,8 @@ async fn covering_project(
 }
 
 /// Returns the agencies whose dataset of this name the viewer can see, or `None` if nothing is hidden from the viewer.
-/// Naming a hidden dataset gives the same error as naming a nonexistent one.
+/// If an agency in `named` has no visible dataset of this name, the error is the same whether the dataset is hidden or
+/// does not exist.
 async fn visible_holders(
     view: &View,
     dataset: &str,

@@ -135,8 +135,9 @@ pub fn find_by_name<'a>(
     })
 }
 
-/// Selects the project for work on a dataset at `agencies` (any, if empty): the `wanted` one if given. Otherwise, if
-/// exactly one of the viewer's open projects matches, selects that project.
+/// Selects the project for work on a dataset at `agencies` (any, if empty): the project named `wanted` if that is
+/// given, or no project if `wanted` is `NO_PROJECT`. Otherwise, if exactly one of the viewer's open projects matches,
+/// selects that project.
 ///
 /// # Errors
 /// As [`find_by_name`], and [`OperationError::InvalidField`] if several projects match, or if every project with the

@@ -126,6 +126,7 @@ async fn group_membership_follows_the_last_sign_in() {
     let (_dir, store) = store_with_flights().await;
     create(&store, "cardio", "").await.unwrap();
     change_members(&store, &["group:hearts"], &[]).await.unwrap();
+    // In the last case, the group has the same name as the member Ada, which must not grant access.
     for (group, visible_count) in [("hearts", 1), ("lungs", 0), (ADA, 0)] {
         let claims = ProviderClaims {
             issuer: "https://login.example.gov",

@@ -189,13 +189,14 @@ fn find_visible_column<'a>(card: &'a DatasetCard, name: &str) -> Option<&'a Colu
     column.map(|(_, column)| column)
 }
 
-/// Returns a numeric column's unit, if the card states one.
+/// Returns a numeric column's unit of measurement, if the card states one.
 pub fn unit_of<'a>(card: &'a DatasetCard, name: &str) -> Option<&'a str> {
     let unit = find_visible_column(card, name)?.number.as_ref()?.unit.trim();
     (!unit.is_empty()).then_some(unit)
 }
 
-/// Returns a column's minimum and maximum according to a card, if it holds numbers or dates.
+/// Returns a column's minimum and maximum according to a card, if the column holds numbers or dates. Dates are given in
+/// days since 1970-01-01.
 pub fn bounds(card: &DatasetCard, name: &str) -> Option<(f64, f64)> {
     let column = find_visible_column(card, name)?;
     match (ColumnType::from_card(column), &column.number) {

@@ -2,7 +2,7 @@
 //! portal both go through these functions, each with its own [`QueryBackend`].
 //!
 //! Waiting is left to the caller, because the command polls, whereas the portal relies on page reloads.
-//! [`WaitOutcome`](super::WaitOutcome) tells either caller how a job has ended, and
+//! [`WaitOutcome`](super::WaitOutcome) reports to both callers how a job has ended, and
 //! [`VerifiedAnswer`](super::VerifiedAnswer) verifies the answer.
 
 use tributary_job::JobSpec;
@@ -161,6 +161,7 @@ pub async fn next_step<B: QueryBackend>(
     // A stored answer costs no privacy budget, so look for one before excluding any agency because of its published
     // policy limits.
     let mut earlier = find_earlier_query(prepared, &jobs);
+    // Repeat, because leaving out one agency can make the smaller roster violate another agency's limits.
     while earlier.is_none() && prepared.leave_out_refusing() {
         earlier = find_earlier_query(prepared, &jobs);
     }

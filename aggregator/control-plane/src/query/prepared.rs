@@ -282,7 +282,7 @@ impl PreparedQuery {
         connected.map(|agency| agency.name.clone()).collect()
     }
 
-    /// Sets the noise so that a count is accurate to `rows` rows.
+    /// Sets the noise so that a count is accurate to `rows` rows with 95 % probability.
     fn with_accuracy(mut self, rows: f64) -> anyhow::Result<Self> {
         let connected = self.connected_agencies();
         let count_margin = self.forecast(&connected)?.count_half_width;

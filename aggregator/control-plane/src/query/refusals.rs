@@ -7,7 +7,8 @@ use tributary_wire::session::{RefusalCode, RefusalDetail};
 
 use crate::jobs::status::JobStatus;
 
-/// The explanation of a refusal that concerns the project.
+/// The explanation of a refusal that concerns the project. The text follows the agency's name, so "it" means the
+/// agency.
 pub const OUTSIDE_PROJECT: &str = "it is not in the project, or the project has ended or has spent its epsilon at that agency; `aggregator project \
  show` lists the agencies that have joined";
 

@@ -88,6 +88,7 @@ fn merged_schema_has_widest_bounds_and_union_of_categories() {
 #[test]
 fn outlier_card_neither_inflates_noise_nor_blocks_a_query() {
     let mut entries = five_agencies(&format!("{DELAY}{PORT}"));
+    // The range of `hp` is 70 times the median range, below the outlier limit of 100 times. Only `zz` is an outlier.
     let wide_bounds = "[columns.delay]\nnumber = { min = -600, max = 3600 }\n";
     entries.push(entry("hp", Some(&format!("{wide_bounds}{PORT}")), "record"));
     // This card lists too many values for grouping, and one of them has extra whitespace.
@@ -394,6 +395,7 @@ fn study_query_goes_only_to_approving_agencies() {
     let prepare_under_study = |study: &StudyStatus| {
         PreparedQuery::new(None, Some(study), &parsed, &entries, None, Noise::Multiplier(20.0))
     };
+    // In this fixture, the listed agencies have approved the study and `dl` has refused it.
     let mut study = approved(&["aa", "b6", "wn"]);
     let prepared = prepare_under_study(&study).unwrap();
     let spec = job_for_connected(&prepared);
@@ -404,22 +406,22 @@ fn study_query_goes_only_to_approving_agencies() {
     assert_eq!(why, [refused, "ua: the study was not sent to the agency"]);
 
     // An answer that the same agencies gave outside the study is not reused for the study's query.
-    let mut plain = prepare(sql, &entries).unwrap();
-    plain.agencies.retain(|agency| spec.agencies.contains(&agency.name));
-    let done = job_status(&plain, &[], JobState::Done, "");
+    let mut query_without_study = prepare(sql, &entries).unwrap();
+    query_without_study.agencies.retain(|agency| spec.agencies.contains(&agency.name));
+    let done = job_status(&query_without_study, &[], JobState::Done, "");
     assert_eq!(find_earlier_query(&prepared, &[done]), None);
     let study_job = job_status(&prepared, &[], JobState::Done, "");
     assert!(find_earlier_query(&prepared, &[study_job]).is_some_and(|earlier| earlier.is_done));
     assert!(!spec.has_name_of_another_query());
-    assert_ne!(spec.name, job_for_connected(&plain).name);
+    assert_ne!(spec.name, job_for_connected(&query_without_study).name);
 
     study.is_over = true;
     assert!(prepare_under_study(&study).unwrap_err().to_string().contains("ended 2999-01-01"));
     (study.is_over, study.study.dataset) = (false, "trains".to_owned());
     assert!(prepare_under_study(&study).unwrap_err().to_string().contains("is about trains"));
-    let few = prepare_under_study(&approved(&["aa"])).unwrap();
+    let query_with_one_approval = prepare_under_study(&approved(&["aa"])).unwrap();
     assert!(
-        few.job(&few.connected_agencies())
+        query_with_one_approval.job(&query_with_one_approval.connected_agencies())
             .unwrap_err()
             .to_string()
             .contains("dl: it has not approved")
@@ -464,7 +466,7 @@ fn manifest_must_match_the_requested_job() {
     let manifest = Manifest { version: 5, spec, roster, aggregator_key, nonce, start: None };
     assert!(is_manifest_of(&manifest, &job));
     assert!(!is_manifest_of(&manifest, "query-0123456789ab-1f2e3d4c"));
-    // The answer to a different query with the same job name.
+    // The manifest of a different query is rejected, even if it has the same job name.
     let mut other = manifest.clone();
     other.spec.dataset = "trains".to_owned();
     assert!(!is_manifest_of(&other, &job));

@@ -194,6 +194,7 @@ async fn check_resubmission(
             "{} requested an identical study today, and that study has ended: change the title or purpose",
             known.submitter
         ),
+        // The study is neither new nor stored, which happens if its submitter has been revoked.
         None => StoreError::MemberRevoked(resubmitted.submitter.clone()).to_string(),
     };
     Err(OperationError::Refused(problem))
@@ -258,8 +259,8 @@ fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) 
     let (withheld, recipients): (Vec<&Entry>, Vec<&Entry>) =
         entries.iter().partition(|entry| joined.withholds(study, entry.report.agency.as_str()));
     let withheld: Vec<&str> = withheld.iter().map(|entry| entry.report.agency.as_str()).collect();
-    let names_by_presence = |away: bool| {
-        let matching = recipients.iter().filter(|entry| entry.report.away == away);
+    let names_by_presence = |is_disconnected: bool| {
+        let matching = recipients.iter().filter(|entry| entry.report.away == is_disconnected);
         matching.map(|entry| entry.report.agency.as_str()).collect::<Vec<_>>()
     };
     let without_dataset: Vec<&str> =
@@ -310,6 +311,7 @@ struct AgencySnapshot {
     revoked: BTreeSet<String>,
     /// The datasets that the caller may not see. An agency's decision on a study of such a dataset is hidden too.
     hidden: HiddenDatasets,
+    /// The agencies that have joined the studies' projects.
     joined: ProjectAgencies,
 }
 

@@ -19,7 +19,7 @@ pub(super) const MAX_OPEN_STUDIES: usize = 100;
 /// kept per user, not counting those that a job refers to.
 pub(super) const MAX_STUDIES_PER_DAY: usize = 2 * MAX_OPEN_STUDIES;
 
-/// Checks that a user may submit another study.
+/// Checks that a user may submit another study at the Unix time `at`.
 pub(super) async fn check(store: &Store, submitter: &str, at: i64) -> Result<(), OperationError> {
     let is_open = |study: &&StoredStudy| {
         study.ended_at.is_none()
@@ -66,7 +66,8 @@ pub(super) async fn prune_closed(store: &Store, submitter: &str) -> Result<(), O
     Ok(())
 }
 
-/// Returns every 64-digit hex string in a text, which is cheaper than parsing each specification.
+/// Returns every 64-digit hex string in a text, which is cheaper than parsing each job specification for its study
+/// hash.
 fn hashes_in(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_ascii_hexdigit()).filter(|word| word.len() == 64)
 }

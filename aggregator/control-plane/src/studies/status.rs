@@ -31,7 +31,7 @@ pub struct StudyStatus {
     /// The date on which the study was closed, or ended because its requester lost access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_on: Option<String>,
-    /// The decisions of the addressed agencies, sorted by agency name.
+    /// The decisions of the agencies whose approval the study requests, sorted by agency name.
     pub agencies: Vec<AgencyDecision>,
 }
 

@@ -101,7 +101,7 @@ async fn invalid_study_is_refused_with_a_remedy() {
     let long = format!("agencies = [\"nih\", {}]\n{FILE}", agencies[1..].join(", "));
     let message = fixture.request_error(&long, ada).await;
     assert!(message.contains("name fewer agencies"), "{message}");
-    assert_eq!(fixture.store.study_changes().await.unwrap(), (0, 0));
+    assert_eq!(fixture.store.study_changes().await.unwrap(), (0, 0), "no study was stored or ended");
 }
 
 #[tokio::test]
@@ -162,6 +162,7 @@ async fn closed_studies_count_towards_daily_quota_and_oldest_are_pruned() {
         "{titles:?}"
     );
 
+    // Together with the open study above, these studies use up today's quota.
     add_closed_studies(1000, 1000 + MAX_STUDIES_PER_DAY - 1, now).await;
     let message = fixture.request_error(&FILE.replace("hour", "day"), "researcher/ada").await;
     assert!(message.contains("200 studies within a day"), "{message}");
@@ -217,6 +218,7 @@ async fn approval_state_follows_each_agencys_latest_answer() {
         to_owned_states(&expected),
         "an approval does not count once the dataset is withdrawn"
     );
+    // A revoked agency is omitted from the study's status.
     assert!(fixture.store.revoke("nih", None, 9).await.unwrap().is_some());
     assert!(fixture.approval_states(&study_hash).await.len() == 2);
 }

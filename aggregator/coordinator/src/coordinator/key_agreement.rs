@@ -15,8 +15,8 @@ use crate::record::KIND_EPOCH;
 const MAX_EPOCH_RESTARTS: u32 = 3;
 
 impl Coordinator {
-    /// Opens the next epoch, unless the job is on hold while another job has its turn. The epoch's number is persisted
-    /// before any node receives it.
+    /// Opens the next epoch, unless the job is on hold while its agencies run another job. The epoch's number is
+    /// persisted before any node receives it.
     pub(super) fn start_epoch(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if self.epoch >= MAX_EPOCHS {
             let text = format!("key agreement failed in {MAX_EPOCHS} epochs");
@@ -154,6 +154,7 @@ impl Coordinator {
     fn on_keys_agreed(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let mut update = DurableUpdate::default();
         let transcript = self.epoch_facts.as_ref().map(|facts| facts.transcript.to_string());
+        // The coin is the jointly generated random seed of the communication graph.
         let coin = self.epoch_facts.as_ref().map(|facts| facts.coin.to_string());
         let body = serde_json::json!({"epoch": self.epoch, "transcript": transcript, "coin": coin});
         self.append_entry(&mut update, now, KIND_EPOCH, body);

@@ -19,6 +19,7 @@ const MAX_STRIKES: u8 = 3;
 pub(super) struct Member {
     pub(super) connected: bool,
     pub(super) accepted: bool,
+    /// The node's last known progress in this job, including its completed rounds and its key epoch.
     pub(super) resume: Resume,
     /// The reason why the agency defers the job.
     pub(super) deferral: Option<RefusalReason>,
@@ -132,7 +133,8 @@ impl Coordinator {
         self.members.iter().all(|m| m.accepted || m.excluded.is_some())
     }
 
-    /// Whether all eligible key holders have reconnected and accepted, so that waiting is pointless.
+    /// Whether every member of the current key epoch is excluded or has reconnected and accepted, so that waiting is
+    /// pointless.
     fn all_reconnected(&self) -> bool {
         let has_reconnected = |m: &Member| m.excluded.is_some() || (m.connected && m.accepted);
         self.epoch_members().iter().all(|n| self.member(n).is_some_and(has_reconnected))
@@ -356,7 +358,7 @@ impl Coordinator {
         self.leave_attempt(now, node, effects);
     }
 
-    /// Marks a node's state as unknown, so that it receives the certified state before its next attempt.
+    /// Marks a node's model state as unknown, so that the node receives the certified state before its next attempt.
     pub(super) fn forget_state(&mut self, node: NodeIndex) {
         if let Some(member) = self.member_mut(node) {
             member.resume.completed = None;
@@ -473,13 +475,14 @@ impl Coordinator {
         }
     }
 
-    /// Returns the key holders of the newest complete epoch.
+    /// Returns the nodes that hold the keys of the newest complete key epoch.
     pub(super) fn epoch_members(&self) -> NodeSet {
         let empty_set = || NodeSet::new(self.job.roster().size());
         self.epoch_facts.as_ref().map_or_else(empty_set, |facts| facts.members.clone())
     }
 
-    /// Writes an incident about an agency to the job log and the service log.
+    /// Writes an incident about an agency to the job log and the service log. `what` is the kind of incident, such as
+    /// `refused` or `evicted`.
     pub(super) fn log_incident(
         &mut self,
         now: Now,

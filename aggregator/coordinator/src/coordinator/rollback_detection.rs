@@ -1,5 +1,5 @@
-//! Detects agencies that are ahead of the aggregator. This means that the aggregator's state was restored from an older
-//! backup, and the missing rounds cannot be repeated.
+//! Detects agencies that are ahead of the aggregator. An honest agency is ahead if the aggregator's state was restored
+//! from an older backup, in which case the missing rounds cannot be repeated.
 //!
 //! This module must stay independent of backups and of a round's contents.
 
@@ -8,7 +8,7 @@ use super::{Coordinator, Stage};
 use crate::event::{DurableUpdate, Effect};
 
 impl Coordinator {
-    /// Returns the reason why an agency cannot take part if it has a later round or epoch than the aggregator.
+    /// Returns the reason why an agency cannot take part if it has a later round or key epoch than the aggregator.
     pub(super) fn ahead_reason(&self, member: &Member) -> Option<String> {
         let completed = self.state.completed;
         match (member.resume.completed, member.resume.epoch) {

@@ -1,5 +1,5 @@
-//! Measures a coordinator's live allocations, including those passed on in effects, and provides a mock disk whose
-//! bytes are not counted. Counters are per thread, so that tests can run in parallel.
+//! Measures a coordinator's live allocations, including buffers that it returns to its caller in `Effect` values, and
+//! provides a mock disk whose bytes are not counted. Counters are per thread, so that tests can run in parallel.
 
 #![expect(unsafe_code, reason = "implementing a global allocator requires unsafe code")]
 

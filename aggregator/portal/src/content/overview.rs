@@ -25,7 +25,7 @@ const MAX_JOBS_PER_STATE: usize = 6;
 /// The data of one user's home page.
 #[derive(Debug)]
 pub struct Overview {
-    /// The user to whom the jobs and studies are restricted, if any.
+    /// The researcher whose own jobs and studies are listed. `None` if those of all users are listed.
     pub owner: Option<String>,
     /// The running jobs.
     pub running: JobMatches,

@@ -245,6 +245,7 @@ impl QueryBackend for Backend<'_> {
         if let Some(job) = find_open_job(&self.view, &spec.name, &submitter).await? {
             return Ok(job);
         }
+        // The queue quota applies to all users except operators.
         if required_owner(member).is_some() {
             submission::check_queue_quota(&portal.store, &submitter).await?;
         }

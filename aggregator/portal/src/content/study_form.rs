@@ -152,6 +152,7 @@ mod tests {
             field("token", "secret"),
         ]);
         let file = draft.to_toml(test_requester()).unwrap();
+        // The form's CSRF token must not be copied into the study file.
         assert!(!file.contains("secret"), "{file}");
         let study = Study::from_toml(&file, test_requester()).unwrap();
         assert_eq!(study.purpose, "Find out when delays begin, for a \"public\" report.");

@@ -1,5 +1,5 @@
 //! The `/connect` page, where a user enters the device code that `aggregator connect` displays, reviews the request and
-//! approves it, and the two endpoints that the command calls.
+//! approves it, and the two endpoints that `aggregator connect` calls.
 //!
 //! Approval requires a recent sign-in at the single sign-on provider. Otherwise a certificate could create a sign-in
 //! link, the link a session, and the session another certificate, indefinitely.
@@ -165,7 +165,7 @@ fn json(body: anyhow::Result<impl Serialize>) -> Result<Response, ErrorPage> {
     Ok(file("application/json", text.map_err(|error| ErrorPage::internal(&error))?))
 }
 
-/// Returns the user and the CSRF token if the user signed in at the provider within `seconds`.
+/// Returns the user and the CSRF token if the user signed in at the provider within the last `seconds` seconds.
 fn require_recent_sign_in(visitor: &Visitor, seconds: u64) -> Result<(&Member, &str), ErrorPage> {
     let recent_session = visitor.session.as_ref().filter(|session| {
         session.user.is_single_sign_on

@@ -63,8 +63,8 @@ pub async fn callback(
     headers: HeaderMap,
     Query(callback_params): Query<CallbackParams>,
 ) -> Result<Response, ErrorPage> {
-    // Check the state first. No other parameter is used or shown unless the response belongs to this browser's
-    // request.
+    // Check the OpenID Connect `state` parameter first. No other parameter is used or shown unless the response belongs
+    // to this browser's request.
     let cookie = organisation
         .pending_sign_in
         .read(&headers)

@@ -1,8 +1,8 @@
 //! Sign-out under single sign-on. `/sign-out` ends the user's session at the identity provider, and the provider calls
 //! `/sign-in/logout` to end a user's portal sessions.
 //!
-//! After a sign-out the browser keeps a cookie, so that the next sign-in prompts for credentials even if the provider's
-//! session has survived.
+//! After a sign-out the browser keeps a signed-out cookie, so that the next sign-in prompts for credentials even if the
+//! provider's session has survived.
 
 use std::sync::Arc;
 

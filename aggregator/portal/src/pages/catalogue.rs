@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn column_summary_counts_agencies_for_partial_columns() {
+    fn column_summary_counts_the_cards_of_a_column_that_some_cards_lack() {
         assert_eq!(
             summarise_columns(["age", "ward", "ward"].into_iter(), 2),
             "ward, age (in 1 of 2 dataset cards)"

@@ -18,10 +18,11 @@ use crate::request::visitor::Visitor;
 /// The path of the page and of its forms' action.
 pub const PATH: &str = "/notifications";
 
-/// The fields of the page's three forms. Each form sets only one of them.
+/// The fields of the page's three forms. Each form submits only one field.
 #[derive(Debug, Default, Deserialize)]
 pub struct SettingsForm {
     address: Option<String>,
+    /// The confirmation code that was mailed to a new address.
     code: Option<String>,
     wants_mail: Option<bool>,
 }
@@ -65,7 +66,7 @@ async fn render(
     submitted: &SettingsForm,
     field_error: Option<(&str, &str)>,
 ) -> Result<PageContent, ErrorPage> {
-    let (portal, (member, token)) = (&visitor.portal, visitor.require_member()?);
+    let (portal, (member, csrf_token)) = (&visitor.portal, visitor.require_member()?);
     let inbox =
         notifications::inbox(&portal.store, portal.config.mail.is_some(), &member.to_string())
             .await?;
@@ -82,7 +83,7 @@ async fn render(
         section {
             h2 { "Mail" }
             p { (inbox.mail.describe()) }
-            @if inbox.mail.is_available { (settings(&inbox.mail, token, submitted, field_error)) }
+            @if inbox.mail.is_available { (settings(&inbox.mail, csrf_token, submitted, field_error)) }
         }
     };
     Ok(PageContent::new("Notifications", main))
@@ -90,16 +91,16 @@ async fn render(
 
 fn entry(item: &Item) -> Markup {
     let job = item.job.as_ref().map(|job| format!("/jobs/{job}"));
-    let address = job.or_else(|| item.study.as_ref().map(|study| format!("/studies/{study}")));
+    let link_target = job.or_else(|| item.study.as_ref().map(|study| format!("/studies/{study}")));
     html! {
-        a href=[address] { (item.text) }
+        a href=[link_target] { (item.text) }
         p.note { time datetime=(item.at) { (item.at.replace('T', " ").replace('Z', " UTC")) } }
     }
 }
 
 fn settings(
     mail: &MailStatus,
-    token: &str,
+    csrf_token: &str,
     submitted: &SettingsForm,
     field_error: Option<(&str, &str)>,
 ) -> Markup {
@@ -108,7 +109,7 @@ fn settings(
             field_error.filter(|(name, _)| *name == field.name).map(|(_, problem)| problem);
         forms::post(
             PATH,
-            token,
+            csrf_token,
             &field_with_error(field, problem, |field| field.text_input()),
             button,
         )
@@ -130,6 +131,6 @@ fn settings(
     html! {
         @if mail.pending_address.is_some() { (form(code, "Confirm the address")) }
         @if !mail.is_from_sign_in { (form(address, "Send a code")) }
-        (forms::post(PATH, token, &switch, if mail.wants_mail { "Turn mail off" } else { "Turn mail on" }))
+        (forms::post(PATH, csrf_token, &switch, if mail.wants_mail { "Turn mail off" } else { "Turn mail on" }))
     }
 }

@@ -36,7 +36,7 @@ pub struct SessionUser {
 }
 
 impl SessionUser {
-    /// Wraps a download so that it fails once the user is revoked, like their other connections.
+    /// Wraps a download so that it fails once the user is revoked, as that user's other connections do.
     pub fn until_revoked<T>(
         self,
         revocations: RevocationList,

@@ -11,6 +11,7 @@ async fn answer_is_charted_and_each_chart_downloads_as_svg() {
     let eve = site.sign_in("auditor/eve").await;
     let page = site.get(&answer_url, &eve).await;
     let link = format!("href=\"{answer_url}/column-2.svg\">Chart of &lt;n&gt;</a>");
+    // `fit wide` and `fit narrow` are the CSS classes of the chart's versions for wide and narrow screens.
     for part in ["<h3>&lt;n&gt; by port</h3>", "fit wide", "fit narrow", "<details open>", &link] {
         assert!(page.contains(part), "{part}: {page}");
     }
@@ -21,6 +22,7 @@ async fn answer_is_charted_and_each_chart_downloads_as_svg() {
     assert!(picture.contains("Dataset flights of 6 agencies, on 2026-12-01."), "{picture}");
     let audit_log = site.store.audit_log().await.unwrap();
     assert!(audit_log.last().unwrap().contains("evidence-given"), "{audit_log:?}");
+    // Columns are numbered from 1, and column 1 is the group key, which has no chart. The other numbers are invalid.
     for name in ["column-1.svg", "column-0.svg", "column-9.svg", "column-+2.svg", "column-.svg"] {
         assert_eq!(status(&site.get(&format!("{answer_url}/{name}"), &eve).await), 404, "{name}");
     }

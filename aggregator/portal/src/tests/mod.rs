@@ -43,7 +43,7 @@ struct Site {
     answered_query: String,
     /// A study of `researcher/ada`.
     study: String,
-    /// The permits for downloads of signed releases.
+    /// The semaphore that limits concurrent downloads of signed releases.
     releases: Arc<Semaphore>,
     _folder: tempfile::TempDir,
 }
@@ -241,8 +241,8 @@ async fn revocation_ends_sessions_and_invalidates_links() {
 async fn a_form_needs_the_token_of_its_session() {
     let site = Site::start("").await;
     let (ada, eve) = (site.sign_in("researcher/ada").await, site.sign_in("researcher/eve").await);
-    let foreign = format!("token={}", site.token(&eve).await);
-    for wrong in [String::new(), "token=".to_owned(), foreign] {
+    let other_sessions_token = format!("token={}", site.token(&eve).await);
+    for wrong in [String::new(), "token=".to_owned(), other_sessions_token] {
         let response = site.send("POST", SIGN_OUT_FORM_PATH, &ada, &wrong).await;
         assert!(status(&response) == 403 && response.contains("Nothing was changed"), "{response}");
     }

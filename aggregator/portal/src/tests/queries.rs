@@ -32,14 +32,14 @@ async fn query_preview_shows_the_cost_and_submission_is_idempotent() {
     assert_eq!(site.store.jobs().await.unwrap().len(), before, "a preview must not create a job");
 
     let submitted = site.post("/ask", &ada, &fields(COUNT)).await;
-    let answer = header(&submitted, "location").to_owned();
-    assert!(status(&submitted) == 303 && answer.starts_with("/answers/query-"), "{submitted}");
+    let answer_url = header(&submitted, "location").to_owned();
+    assert!(status(&submitted) == 303 && answer_url.starts_with("/answers/query-"), "{submitted}");
     let twice = site.post("/ask", &ada, &fields(COUNT)).await;
-    assert_eq!(header(&twice, "location"), answer, "a double submission must create only one job");
+    assert_eq!(header(&twice, "location"), answer_url, "a double submission must create only one job");
     assert_eq!(site.store.jobs().await.unwrap().len(), before + 1);
-    let waits = site.get(&answer, &ada).await;
-    assert!(waits.contains("No answer yet"), "{waits}");
-    assert_eq!(header(&waits, "refresh"), "1");
+    let pending_page = site.get(&answer_url, &ada).await;
+    assert!(pending_page.contains("No answer yet"), "{pending_page}");
+    assert_eq!(header(&pending_page, "refresh"), "1");
     assert!(site.get(&form_url(COUNT), &ada).await.contains("submitted already"));
 }
 
@@ -87,13 +87,13 @@ async fn validation_errors_appear_beside_their_fields() {
         assert!(page.contains("SELECT &lt;script&gt;alert(1)&lt;/script&gt; FROM"), "{page}");
         assert!(!page.contains("<script"), "{page}");
     }
-    for (more, expected) in [
+    for (extra_fields, expected) in [
         ("&noise=0", "from 0.1 to 1e6"),
         ("&within=much", "a number of rows above 0"),
         ("&within=20&noise=5", "fill in only one of the two fields"),
         ("&study=0000", "no study 0000"),
     ] {
-        let page = site.get(&(form_url(COUNT) + more), &ada).await;
+        let page = site.get(&(form_url(COUNT) + extra_fields), &ada).await;
         assert!(
             page.contains(expected) && !page.contains("Run query at 6 agencies"),
             "{expected}: {page}"
@@ -151,6 +151,7 @@ async fn preview_and_answer_warn_of_mixed_measurement_units() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
     let answer_url = format!("/answers/{}", site.answered_query);
+    // The warning lists the column's unit by agency: seconds (`s`) at cdc, and minutes (`min`) at the others.
     let warning = "cards it is s at cdc; min at doe, ed, hud, nih, va";
     assert!(!site.get(&answer_url, &ada).await.contains(warning));
     fixture::offer(&site.store, "cdc", card_in_seconds(&fixture::key(2), "cdc")).await;
@@ -165,8 +166,8 @@ async fn preview_and_answer_warn_of_mixed_measurement_units() {
 async fn invalid_evidence_gives_no_answer() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
-    let more = Commit { log_entries: vec![(4, "{}".to_owned())], ..Commit::default() };
-    site.store.commit(&site.answered_query, &more).await.unwrap();
+    let malformed_log_entry = Commit { log_entries: vec![(4, "{}".to_owned())], ..Commit::default() };
+    site.store.commit(&site.answered_query, &malformed_log_entry).await.unwrap();
     let page = site.get(&format!("/answers/{}", site.answered_query), &ada).await;
     assert!(status(&page) == 409 && page.contains("NOT VERIFIED: rounds.jsonl: "), "{page}");
 }

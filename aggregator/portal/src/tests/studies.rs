@@ -95,6 +95,8 @@ async fn covering_study_is_preselected_until_it_is_closed() {
     }
     let sql = "/ask?sql=SELECT+COUNT(*)+AS+n+FROM+flights+WHERE+dep_delay+%3E+3";
     let is_chosen = |page: &str, value: &str| page.contains(&format!("value=\"{value}\" checked"));
+    // `study=any` lets the portal choose a study that covers the query, and an empty `study=` selects none. Four of the
+    // six agencies have approved the study.
     assert!(is_chosen(&site.get("/ask", &ada).await, "any"));
     for address in [sql.to_owned(), format!("{sql}&study=any")] {
         let page = site.get(&address, &ada).await;

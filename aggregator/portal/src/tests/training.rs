@@ -72,11 +72,13 @@ impl Site {
 async fn the_form_shows_the_cost_and_submits_that_job_once() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
+    // The pages of a dataset and of the fixture's finished job, `over`, both lead to the training form.
     for path in ["/catalogue/nih/flights", "/jobs/over"] {
         assert!(site.get(path, &ada).await.contains("action=\"/train\""), "{path}");
     }
     assert!(site.get("/train", &ada).await.contains("flights (6 agencies)"));
     let form = site.get("/train?dataset=flights", &ada).await;
+    // The dataset card hides the column `tail_number`.
     assert!(
         form.contains("value=\"dep_delay\" checked") && !form.contains("tail_number"),
         "{form}"
@@ -233,6 +235,7 @@ async fn a_submission_needs_the_role_and_the_token_of_its_session() {
     let (ada, auditor) = (site.sign_in("researcher/ada").await, site.sign_in("auditor/joe").await);
     let (token, before) = (site.token(&auditor).await, site.job_count().await);
     let job = TOY.replace("made-up", "new");
+    // The cases are: no CSRF token, another session's token, a role that may not submit, and no session.
     for (cookie, token, code) in
         [(&*ada, "", 403), (&ada, &token, 403), (&auditor, &token, 403), ("", "", 401)]
     {

@@ -42,8 +42,8 @@ pub(crate) async fn check_settings(
     Ok(())
 }
 
-/// Joins the cluster by acquiring a lease in the database. Also returns a closure that describes this process. A fixed
-/// description would become stale when the process's keys change.
+/// Joins the cluster by acquiring a lease in the database. Also returns a closure that builds the current description
+/// of this process, because a description built once would become stale when the process's keys change.
 ///
 /// # Errors
 /// Fails if another process uses the database and one of the two lacks a `[cluster]` section, if their settings differ,
@@ -65,6 +65,7 @@ pub(super) async fn join(
     }
     let shared = SharedSettings::new(config, dir.path())?;
     store.set_process_settings(&name, &shared.to_json()).await?;
+    // The database's current time serves as the identifier of this start of the process.
     let (run_id, dir) = (store.clock().await?, dir.clone());
     let describe = move || Process {
         name: name.clone(),

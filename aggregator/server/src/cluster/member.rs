@@ -52,11 +52,11 @@ impl Member {
             relay = Some(Relay::new(&identity.to_pkcs8())?);
         }
         let store = dir.store().await?;
-        let (cluster, describe) = joining::join(dir, config, &store, trust).await?;
+        let (cluster, describe_process) = joining::join(dir, config, &store, trust).await?;
         let (this_process, lease_cluster, lease_store) =
-            (describe(), cluster.clone(), store.clone());
+            (describe_process(), cluster.clone(), store.clone());
         let lease =
-            tokio::spawn(async move { lease_cluster.keep_lease(&lease_store, describe).await });
+            tokio::spawn(async move { lease_cluster.keep_lease(&lease_store, describe_process).await });
         Ok(Self { cluster, relay, listener, process: this_process, store, lease })
     }
 

@@ -71,6 +71,7 @@ impl<'a> CapacityTracker<'a> {
         training_slots: impl Fn(&str) -> usize,
     ) -> Result<(), String> {
         let agency_shortage = job.agencies.iter().find_map(|agency| {
+            // An agency may have one running query in addition to the waiting ones.
             let max_jobs =
                 if job.is_query { MAX_WAITING_QUERIES + 1 } else { training_slots(agency) };
             let jobs_ahead = self.jobs_by_agency.get(&(agency.as_str(), job.is_query))?;
@@ -110,6 +111,7 @@ impl<'a> CapacityTracker<'a> {
         }
         let mut needed = 0_u64;
         for other in self.training.iter().chain([&job]) {
+            // Jobs train concurrently only if all of them have a memory estimate.
             let Some(bytes) = other.memory else { return Some(format!("job {first} runs first")) };
             needed = needed.saturating_add(bytes);
         }

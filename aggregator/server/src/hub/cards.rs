@@ -36,7 +36,8 @@ impl Hub {
         });
         let new_sessions: Vec<(String, u64, u32, Vec<Offer>)> = new_sessions.collect();
         for (agency, id, version, offers) in new_sessions {
-            // Store the manifest version first, so that a job that finds the dataset also finds the version.
+            // Store the newest manifest version that the node supports first, so that a job that finds the dataset also
+            // finds the version.
             let recorded = match self.store.put_manifest_version(&agency, version).await {
                 Ok(()) => self.store.put_offers(&agency, &offers).await,
                 Err(error) => Err(error),

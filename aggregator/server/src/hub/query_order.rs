@@ -9,6 +9,7 @@ use tributary_store::QueuedJob;
 /// The order in which each submitter's latest query started.
 #[derive(Debug, Default)]
 pub(super) struct QueryOrder {
+    /// For each submitter, the value of `started_count` when their latest query started.
     last_start: HashMap<String, u64>,
     started_count: u64,
 }
@@ -21,7 +22,7 @@ impl QueryOrder {
     }
 
     /// Sorts queries so that the least recently served submitter comes first. Queries prioritised by an operator stay
-    /// first, and other jobs keep their positions.
+    /// first, and jobs that are not queries keep their positions.
     pub(super) fn sort(&self, queue: &mut [QueuedJob], is_query: impl Fn(&QueuedJob) -> bool) {
         let mut queries: Vec<QueuedJob> =
             queue.iter().filter(|job| is_query(job)).cloned().collect();
@@ -84,7 +85,7 @@ mod tests {
         .concat();
         let expected = ["eve1", "mallory1", "ada1", "bob1", "eve2", "mallory2", "eve3"];
         assert_eq!(start_order(queue.clone()), expected);
-        // Add a job that an operator has prioritised, and a training job.
+        // Add a query that an operator has prioritised, and a training job.
         queue.insert(0, QueuedJob { is_prioritised: true, ..queued("urgent", "eve") });
         queue.insert(2, queued("job", "eve"));
         assert_eq!(start_order(queue.clone())[..3], ["urgent", "mallory1", "ada1"]);

@@ -19,6 +19,7 @@ pub(super) struct Wait {
 
 /// A job that waits for its agencies.
 pub(super) struct WaitingJob {
+    /// Collects the declared record counts and supported manifest versions of the agencies that are present.
     pub(super) gathering: Gathering,
     /// The wait reason that was last stored.
     pub(super) stored_reason: Option<Wait>,

@@ -1,5 +1,6 @@
-//! Stores dataset withdrawals, the signed notices by which an agency permanently ends all use of a dataset. Every hello
-//! frame lists all of the agency's withdrawals, and the hub stores the new ones on its next ticks.
+//! Stores dataset withdrawals, the signed notices by which an agency permanently ends all use of a dataset. The hello
+//! frame that opens a node's session lists all of the agency's withdrawals, and the hub (the task that routes frames)
+//! stores the new ones on its next timer ticks.
 //!
 //! The agency's node ends the affected jobs; this module does not. Failed writes are retried.
 
@@ -142,7 +143,8 @@ mod tests {
             unix_seconds,
             signature: key.sign(&withdrawal_digest("nih", dataset, unix_seconds).0),
         };
-        // Every hello frame lists all withdrawals.
+        // The second hello frame repeats the withdrawal of `flights` with a later time, which is ignored. The
+        // withdrawal of `trains` is signed with the wrong key.
         for seconds in [5, 6] {
             let withdrawals =
                 vec![reported("flights", seconds, &key), reported("trains", 5, &other)];

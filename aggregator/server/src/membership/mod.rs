@@ -38,6 +38,7 @@ pub struct MembershipService {
     pub(crate) store: Store,
     pub(crate) trust: Arc<Trust>,
     pub(crate) identity: Arc<Identity>,
+    /// Recently issued certificates, so that a repeated enrolment request gets the same certificate.
     pub(crate) replies: Arc<RecentReplies>,
 }
 

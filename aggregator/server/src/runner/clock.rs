@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use tributary_coordinator::Now;
 
-/// Each wait for the hub's next command advances the clock by at most this much. The hub ticks five times a second, so
-/// a longer gap is the hub's delay and not an agency's.
+/// Each wait for the hub's next command advances the clock by at most this much. The hub, which routes the agencies'
+/// messages to jobs, ticks five times a second, so a longer gap is the hub's delay and not an agency's.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(1);
 
 /// The elapsed time of a job, starting at 0.

@@ -99,7 +99,7 @@ impl Runner {
     }
 
     /// Commits a step and returns whether it is durable. If the commit fails for a reason that affects only this job,
-    /// marks the job as failed and tells its agencies that it has ended.
+    /// marks the job as failed and notifies its agencies that the job has ended.
     ///
     /// # Errors
     /// If the store as a whole fails, or another process owns the job.
@@ -175,7 +175,8 @@ impl Runner {
         }
     }
 
-    /// Asks the hub to close an agency's session. The hub notifies all of the agency's jobs, including this one.
+    /// Asks the hub to close an agency's session. The hub, which owns all sessions, then notifies all of the agency's
+    /// jobs, including this one.
     fn abort_session(&mut self, node: NodeIndex, why: Option<String>) {
         let agency = self.agency_name(node).map(str::to_owned);
         if let Some(link) = agency.and_then(|agency| self.links.remove(&agency)) {

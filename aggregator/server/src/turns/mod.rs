@@ -27,7 +27,7 @@ pub(crate) struct ScheduledJob<'a> {
     pub(crate) id: &'a str,
     pub(crate) agencies: &'a [String],
     pub(crate) is_query: bool,
-    /// The job's state; `None` until the job has applied the scheduler's latest `Step`.
+    /// The job's readiness for a turn; `None` until the job has applied the scheduler's latest `Step`.
     pub(crate) readiness: Option<TurnReadiness>,
     /// Whether the job is still in the offer phase, before key agreement.
     pub(crate) is_offered: bool,
@@ -65,7 +65,7 @@ struct TurnState {
     was_overtaken: bool,
 }
 
-/// The scheduler's state: which jobs have a turn, and since when the others wait.
+/// The scheduler's state: which jobs hold a turn, and when each of the others began to wait.
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
     states: HashMap<String, TurnState>,

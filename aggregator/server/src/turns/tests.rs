@@ -110,8 +110,10 @@ fn queries_pause_training_for_one_attempts_duration_but_at_least_one_query_runs(
     let first_starts =
         |start_times: &[Vec<u64>]| start_times.iter().map(|at| at[0]).collect::<Vec<_>>();
     let start_times = simulate(queries(10).chain([fake_job("job", "ab", 30)]).collect(), 200);
+    // After the first query, each training attempt of 30 ms is followed by three queries of 10 ms.
     assert_eq!(first_starts(&start_times[..7]), [0, 40, 50, 60, 100, 110, 120]);
-    // Slow queries alongside two jobs with short rounds.
+    // A query of 50 ms runs although it takes longer than a training attempt. Between two queries, each of the two
+    // training jobs runs one attempt of 3 ms.
     let start_times =
         simulate(queries(50).chain([fake_job("1", "a", 3), fake_job("2", "a", 3)]).collect(), 200);
     assert_eq!(first_starts(&start_times[..3]), [0, 56, 112]);

@@ -26,6 +26,7 @@ pub(super) fn compile_factor(schema: &Schema, name: &str) -> Result<(Factor, usi
             return Ok((Factor { column: name.to_owned(), numbers: Vec::new() }, values.len()));
         }
         ColumnKind::Number { values: Some(values), .. } => values.clone(),
+        // `is_whole` is known only for local files, so this column is described by a dataset card.
         ColumnKind::Number { min, max, is_whole: None, .. }
             if min.fract() == 0.0 && max.fract() == 0.0 && max - min < MAX_INTEGER_LEVELS =>
         {

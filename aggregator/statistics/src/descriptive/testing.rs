@@ -43,7 +43,8 @@ pub(crate) fn parse<R: Args + FromArgMatches>(options: &[&str]) -> anyhow::Resul
     )?)
 }
 
-/// Runs a request. The sums are exact if `noise` is 0.
+/// Runs a request, and adds Gaussian noise with the standard deviation `noise` to each sum. The sums are exact if
+/// `noise` is 0.
 pub(crate) fn run(
     request: &dyn Request,
     rows: &[Row],
@@ -68,6 +69,7 @@ pub(crate) fn run(
         records_per_person: None,
         is_exact: schema.is_exact,
     };
+    // The table belongs to agency 0 and has five columns.
     let mut table = Table::new(0, 5);
     rows.iter().for_each(|row| table.push_unit(row));
     let length = analysis.method().shape(&context)?.length;

@@ -91,6 +91,7 @@ pub fn forest(plot: &Forest) -> Figure {
         if let Some([x, low, high]) =
             positions.filter(|positions| positions.iter().all(|x| x.is_finite()))
         {
+            // Draw the interval as a line and the estimate as an opaque square, both in the colour of series 0.
             canvas.series_line(0, &[(low, y), (high, y)]);
             canvas.series_area(
                 0,
@@ -119,6 +120,7 @@ fn candidate_ticks(range: (f64, f64), is_ratio: bool) -> Vec<f64> {
     let (low, high) = if is_ratio { (range.0.exp(), range.1.exp()) } else { range };
     // The value that means no effect comes first: 1 for ratios, and 0 otherwise.
     let mut ticks = vec![f64::from(is_ratio)];
+    // A wide logarithmic axis gets ticks at 1, 2 and 5 times the powers of ten. Other axes get equally spaced values.
     if is_ratio && high / low > 4.0 {
         let mut powers: Vec<i32> = (-300..=300).collect();
         powers.sort_by_key(|power| power.abs());
@@ -145,6 +147,7 @@ fn format_tick(tick: f64) -> String {
 /// Formats an estimate and its interval, with enough decimals to show two significant digits of the interval's width.
 fn format_row(row: &ForestRow) -> String {
     let Some([estimate, low, high]) = row.interval else { return shorten_label(&row.note) };
+    // Cap the width, so that a very large upper end does not round a small estimate to zero.
     let resolution = (high - low).min(10.0 * estimate.abs().max(low.abs()));
     let decimals =
         (1.0 - resolution.log10().floor()).max(if estimate.abs() < 100.0 { 2.0 } else { 0.0 });

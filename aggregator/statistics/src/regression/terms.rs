@@ -15,8 +15,10 @@ type Effect = Vec<usize>;
 /// The right side of a formula.
 pub(super) struct RightSide {
     pub inputs: Vec<Input>,
+    /// The columns of the design matrix other than the intercept. Each column is the product of its factors.
     pub terms: Vec<Vec<Factor>>,
     pub intercept: bool,
+    /// The exposure in the term `offset(log(exposure))`, if the formula has one.
     pub exposure: Option<Quantity>,
 }
 
@@ -100,7 +102,7 @@ fn interact(left: &[Effect], right: &[Effect]) -> Result<Vec<Effect>> {
 }
 
 impl Expansion<'_> {
-    /// Expands the outermost sum, which may also have `1`, `0` and an offset.
+    /// Expands the outermost sum, which may also contain `1` (intercept), `0` (no intercept) and an offset.
     fn expand_sum(&mut self, expression: &Expression) -> Result<Vec<Effect>> {
         let (mut effects, sign, last_term) = match &expression.node {
             Node::Binary(sign @ ("+" | "-"), left, right) => {

@@ -26,8 +26,8 @@ pub(super) struct OutputFolder {
 
 impl OutputFolder {
     /// Checks that writing the table's files would replace only files that this command wrote, unless `force` is set.
-    /// Nothing is written yet. `has_measurement` says whether those files include the measurement: the noisy counts
-    /// from which the rows are generated.
+    /// Nothing is written yet. `agencies` holds each agency's name and declared row count. `has_measurement` says
+    /// whether the table's files include the measurement: the noisy counts from which the rows are generated.
     pub(super) fn open(
         root: &Path,
         table: &str,

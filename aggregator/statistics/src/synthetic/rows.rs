@@ -41,6 +41,7 @@ pub(super) fn allocate_rows(rows: u32, agencies: &[(String, u64)]) -> Vec<u32> {
         (weights().sum::<u128>(), u128::from(rows).saturating_sub(agencies.len() as u128));
     let mut cumulative_weight = 0;
     let shares = weights().map(|weight| {
+        // Differences of rounded-down cumulative shares add up to exactly `remaining_rows`.
         let share = (cumulative_weight + weight) * remaining_rows / total
             - cumulative_weight * remaining_rows / total;
         cumulative_weight += weight;
@@ -108,6 +109,7 @@ impl<'a> RowWriter<'a> {
                 }
                 file.write_field(&text)?;
             }
+            // Writing an empty record ends the current row.
             file.write_record(None::<&[u8]>)?;
         }
         Ok(file.into_inner().map_err(csv::IntoInnerError::into_error)?)

@@ -44,7 +44,8 @@ pub struct ProviderClaims<'a> {
     /// The roles that the groups grant. `None` if the provider could not list the groups, in which case the stored
     /// roles are kept.
     pub group_roles: Option<&'a [&'a str]>,
-    /// All roles that the user holds, through a group or individually. Access in any other role ends.
+    /// All roles that the user holds, through a group or individually. The user's certificates and sessions in any
+    /// other role are invalidated.
     pub roles: &'a [&'a str],
     /// The role in which the user is signing in, if any.
     pub sign_in_role: Option<&'a str>,
@@ -112,8 +113,8 @@ impl Store {
         Ok(delete.bind(in_any_role(&name)).bind(until).execute(&self.pool).await?.rows_affected())
     }
 
-    /// Records a sign-in refusal, and returns false if the same reason was already recorded after `since`. Times are
-    /// Unix seconds.
+    /// Records a sign-in refusal, and returns true. If the same reason was already recorded for this account after
+    /// `since`, it records nothing and returns false. Times are Unix seconds.
     pub async fn is_new_refusal(
         &self,
         (account, reason): (&str, &str),

@@ -98,6 +98,8 @@ impl Store {
                 .fetch_all(&mut tx)
                 .await?;
         revoked.keys = map_rows(&keys, |(key,)| array(key, "certificate.key"))?;
+        // Revoking a certificate also ends its user's portal sessions, so find each user's latest revocation since
+        // enrolment.
         revoked.signed_out = query_as(
             "SELECT person.member, max(certificate.revoked_at) FROM person
                  JOIN certificate ON certificate.member = person.member

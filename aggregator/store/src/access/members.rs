@@ -34,9 +34,9 @@ impl Store {
         })
     }
 
-    /// Consumes a token and enrols its member: an agency with a signing key, or a user without one. If several callers
-    /// present the same token, exactly one succeeds. Enrolling again with a new token replaces the keys and permanently
-    /// revokes all earlier certificates.
+    /// Consumes a token and enrols its member: an agency with a signing key, or a user without a signing key. If
+    /// several callers present the same token, exactly one succeeds. Enrolling again with a new token replaces the keys
+    /// and permanently revokes all earlier certificates.
     pub async fn enrol(
         &self,
         secret_hash: &[u8; 32],
@@ -136,9 +136,10 @@ impl Store {
         })
     }
 
-    /// Revokes a member with all certificates and unused tokens. Returns `None` if neither the member nor such a token
-    /// exists. A user's submissions lose their owner: see [`crate::access::revoked_members`]. Unfinished jobs end only
-    /// if `end_jobs` is `Some((reason_text, reason_code))`.
+    /// Revokes a member, together with all of that member's certificates and unused tokens. Returns `None` if neither
+    /// the member nor such a token exists. A user's submissions lose their owner: see
+    /// [`crate::access::revoked_members`]. Unfinished jobs end only if `end_jobs` is
+    /// `Some((reason_text, reason_code))`.
     pub async fn revoke(
         &self,
         member: &str,

@@ -96,6 +96,7 @@ mod tests {
             old_migrator.migrations.iter().filter(|step| step.version < 95).cloned();
         old_migrator.migrations = old_migrations.collect::<Vec<_>>().into();
         old_migrator.run(&pool).await.unwrap();
+        // The last column of `person` is the revocation time. Only Bob is revoked, at Unix time 90000 (1970-01-02).
         for statement in [
             "INSERT INTO person VALUES ('researcher/ada', 5, NULL), ('researcher/bob', 5, 90000)",
             "INSERT INTO study VALUES (zeroblob(32), '{}', 'researcher/ada', 7),

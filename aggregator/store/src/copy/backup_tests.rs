@@ -31,7 +31,7 @@ async fn append_audit_line(store: &Store, number: u64, line: &str) {
     store.append_audit_entry(None, |_| Ok((number, line.to_owned()))).await.unwrap();
 }
 
-/// Attaches a folder as the object store, with a `piece_size` that results in 16-byte objects.
+/// Attaches a folder as the object store, with 16-byte objects (the object size is `8 * piece_size`).
 async fn with_folder(store: Store, folder: &Path) -> Store {
     Store { piece_size: 2, ..store }.with_objects(Objects::folder(folder.join("o"))).await.unwrap()
 }
@@ -82,6 +82,7 @@ async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
             store.admit_person("researcher/ada", 1).await.unwrap();
             let second = store.snapshot_since(&file("second"), Some(&first)).await.unwrap();
 
+            // The second incremental backup builds on the first, so it cannot be merged directly into the full backup.
             let wrong_base =
                 fs::copy(file("base"), file("misfit")).map(|_| file("misfit")).unwrap();
             second.merge(&wrong_base, &file("second")).await.unwrap_err();
@@ -128,6 +129,7 @@ async fn lost_object_is_recorded_in_backups_and_copies_and_can_be_restored() {
         train(&store, "damaged", 0..2).await;
         train(&store, "intact", 0..1).await;
         let model = round_commit("damaged", 1).certified.unwrap().bytes;
+        // The model is stored in two objects of at most 16 bytes. Delete the second one.
         let piece = &model[16..];
         let object = |store: &Store| {
             Path::new(&store.objects_location().unwrap()).join(hex::encode(object_name(piece)))

@@ -55,6 +55,8 @@ impl BackupIndex {
     }
 }
 
+/// Replaces the rows of the table `name` that `changed_rows` selects with those of the attached incremental backup. A
+/// filter of `None` selects all rows.
 async fn merge_table(
     tx: &mut Transaction,
     name: &str,

@@ -177,6 +177,7 @@ impl Store {
         }
         let mut to = CopyEndpoint::lock_empty(target, &tables).await?;
         if let Some(objects) = &to.store.objects {
+            // Link the object store to the target database: write a marker file, and record the marker in the database.
             let (marker, bind) = new_binding(objects).await?;
             objects.set_marker(marker);
             bind.execute(&mut to.tx).await?;
@@ -199,6 +200,7 @@ impl Store {
                 return Err(to.unsuitable(&problem));
             }
             summary.rows += contents.rows;
+            // A table with a `first_piece` column holds one large value per row.
             summary.values += table.first_piece.map_or(0, |_| contents.rows);
             summary.bytes += contents.bytes;
         }

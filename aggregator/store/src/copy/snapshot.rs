@@ -1,8 +1,9 @@
 //! Writes a full or incremental backup of the aggregator's stored data (its "state") as one SQLite file.
 //!
 //! The rows are copied in one read transaction. The objects that they reference are then fetched from the object store,
-//! several at a time. Fetching them after the transaction is safe because a replaced object is kept for a day. A lost
-//! object keeps its row in the `object` table, so the restored state records what is missing.
+//! several at a time. Fetching them after the transaction is safe because a replaced object is kept for a day. An
+//! object that is missing from the object store or corrupt is *lost*. It keeps its row in the `object` table, so the
+//! restored state records what is missing.
 
 use std::fs;
 use std::path::Path;

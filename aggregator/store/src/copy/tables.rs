@@ -134,6 +134,7 @@ impl Table {
             ));
             select.bind_all([values, after].concat())
         };
+        // Read the rows' sizes first, to find how many fit into `MAX_BATCH_BYTES`. The first row is always included.
         let (mut batch_rows, mut bytes) = (0, 0);
         for row in select(&self.row_size_sql(), MAX_BATCH_ROWS).fetch_all(&mut *from).await? {
             bytes += row.try_get::<u64, _>(0)?;

@@ -192,10 +192,12 @@ async fn a_state_that_has_moved_is_not_opened_until_that_is_undone() {
     first.copy_to(&Destination::File(backup.clone()), None, &KEY).await.unwrap_err();
     let heads_before = log_heads(&mut first.pool.begin_reading().await.unwrap()).await.unwrap();
     first.append_audit_entry(None, |_| Ok((0, "a revocation".to_owned()))).await.unwrap();
+    // The audit log has grown since `heads_before`, so a copy from that time is outdated and the move is refused.
     assert!(!first.mark_moved("a copy that lacks it", &heads_before).await.unwrap());
     Store::open(&old).await.unwrap();
 
     first.copy_to(&Destination::File(new.clone()), None, &KEY).await.unwrap();
+    // The error gives the new location and the time of the move, whose year begins with `20`.
     let (message, new_location) =
         (Store::open(&old).await.unwrap_err().to_string(), new.display().to_string());
     assert!(

@@ -43,6 +43,7 @@ pub(super) async fn hash_and_copy_table(
         let mut values = Vec::new();
         for row in &rows {
             row.iter().for_each(|value| hash_value(&mut hash, value));
+            // `first_piece` is set only for tables whose rows have a large value.
             values.extend(table.first_piece.map(|_| large_value_key(table, row)).transpose()?);
         }
         if let Some(to) = to.as_deref_mut() {

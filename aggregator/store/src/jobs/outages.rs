@@ -1,5 +1,5 @@
-//! Storage outages. Each process reports its own here, so that all processes and commands give the same reason for a
-//! stalled job.
+//! Storage outages. Each aggregator process records its own outage in the database, so that all processes and commands
+//! give the same reason for a stalled job.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -104,6 +104,8 @@ impl Store {
             return Ok(BTreeMap::new());
         }
         let cause = |owner: Option<&String>| {
+            // With PostgreSQL (`is_shared`), an outage affects only the jobs of the reporting process. With SQLite, a
+            // single process runs all jobs.
             let affects_job =
                 |outage: &&Outage| !self.is_shared() || Some(&outage.process) == owner;
             let reported = outages.iter().find(affects_job).map(|outage| outage.kind.describe());
@@ -131,6 +133,7 @@ impl Store {
             })
         };
         let write = async {
+            // Check first that the object store is the one that belongs to this database.
             self.confirm_objects(objects).await?;
             objects.put(&name, bytes).await
         };

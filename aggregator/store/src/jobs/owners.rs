@@ -108,7 +108,7 @@ impl Store {
     pub async fn claim_job(
         &self,
         ownership: &Ownership,
-        name: &str,
+        process_name: &str,
     ) -> Result<Option<i64>, StoreError> {
         let skip_locked = if self.is_shared() { "FOR UPDATE SKIP LOCKED" } else { "" };
         let claim = format!(
@@ -118,7 +118,7 @@ impl Store {
              RETURNING term",
             self.pool.clock()
         );
-        let claim = query_scalar(claim).bind(name).bind(&ownership.job).bind(ownership.term);
+        let claim = query_scalar(claim).bind(process_name).bind(&ownership.job).bind(ownership.term);
         let mut tx = self.pool.begin_with_row_locks().await?;
         let term = claim.fetch_optional(&mut tx).await?;
         tx.commit().await.map(|()| term)
@@ -130,8 +130,8 @@ impl Store {
         self.execute_without_write_lock(query(update).bind(job).bind(term)).await.map(drop)
     }
 
-    /// Executes a statement and returns whether a row changed. It skips the write lock, which a frozen process may hold
-    /// for as long as a lease lasts.
+    /// Executes a statement and returns whether a row changed. It does not take the store-wide write lock, which a
+    /// frozen process may hold for as long as a lease lasts.
     pub(super) async fn execute_without_write_lock(
         &self,
         statement: Query,
@@ -209,6 +209,7 @@ pub(crate) mod tests {
             assert!(store.renew_lease(&process("a"), LONG_LEASE).await.unwrap());
             let stale_commit = store.commit("j", &step(1, "late")).await;
             assert!(matches!(stale_commit, Err(StoreError::NotOwner(_))), "{stale_commit:?}");
+            // Releasing the job with the stale term has no effect.
             store.release_job("j", 1).await.unwrap();
             store.commit("j", &step(2, "new")).await.unwrap();
             assert_eq!(store.job_log("j").await.unwrap(), ["new"]);

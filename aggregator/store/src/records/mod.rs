@@ -22,8 +22,8 @@ impl Store {
         query_scalar(select).bind(job).fetch_all(&self.pool).await
     }
 
-    /// Appends an entry to the audit log under the write lock, unless its event is already logged. `build_entry`
-    /// receives the last entry and returns the next with its sequence number.
+    /// Appends an entry to the audit log under the write lock, unless `event` is already logged. `build_entry` receives
+    /// the last entry and returns the next with its sequence number.
     pub async fn append_audit_entry(
         &self,
         event: Option<&PendingEvent>,

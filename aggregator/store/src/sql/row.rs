@@ -1,4 +1,4 @@
-//! Decodes rows of either database.
+//! Decodes rows from SQLite or PostgreSQL.
 
 use sqlx::postgres::PgRow;
 use sqlx::sqlite::SqliteRow;

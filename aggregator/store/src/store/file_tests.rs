@@ -19,6 +19,7 @@ async fn large_value_is_split_and_replacement_leaves_no_stale_pieces() {
         store.commit("j", &Commit { certified, sum, ..Commit::default() }).await.unwrap();
         assert_eq!(store.state("j").await.unwrap().unwrap().bytes, value(length));
         assert_eq!(store.sum("j", round).await.unwrap(), Some(value(length)));
+        // The table `piece` holds all of a value's 4-byte pieces except the first.
         let pieces = query_scalar("SELECT count(*) FROM piece WHERE what = 'state'");
         let pieces: i64 = pieces.fetch_one(&store.pool).await.unwrap();
         assert_eq!(pieces, i64::from(length.div_ceil(4).saturating_sub(1)), "{length}");
@@ -138,6 +139,7 @@ async fn migration_assumes_that_agencies_with_datasets_support_manifest_version_
     let options = SqliteConnectOptions::new().filename(&path).create_if_missing(true);
     let pool = SqlitePoolOptions::new().connect_with(options).await.unwrap();
     let mut old_migrator = database::migrator(schema::MIGRATIONS);
+    // Stop before migration 160, which adds the agencies' manifest versions.
     old_migrator.migrations.to_mut().retain(|migration| migration.version <= 150);
     old_migrator.run(&pool).await.unwrap();
     for statement in [

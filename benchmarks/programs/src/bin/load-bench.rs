@@ -1,4 +1,4 @@
-//! Holds many idle sessions against a real aggregator and reports its resource usage.
+//! Keeps many idle sessions open with a real aggregator, and reports the aggregator's resource usage.
 //!
 //! Enrols agencies with one-time tokens, connects every one with a certificate of its own, keeps the sessions open with
 //! heartbeats for a while, and reads the aggregator's memory and processor time. Prints one JSON object on standard

@@ -18,8 +18,8 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Tries up to `tries` times to acquire the lock, and writes `holder` to the file. Returns `None` if another
-    /// process holds it.
+    /// Tries up to `tries` times to acquire the lock, and writes `holder`, the description of this process, to the
+    /// file. Returns `None` if another process holds the lock.
     ///
     /// # Errors
     /// From the file system.

@@ -62,7 +62,7 @@ pub trait Source: Clone + Send + Sync + 'static {
     fn summarize(entry: &Entry) -> EventSummary;
 }
 
-/// Owns the delivery tasks of all targets. Dropping it stops them, which is safe at any time.
+/// Owns the delivery tasks of all targets. Dropping the follower stops the tasks, which is safe at any time.
 #[derive(Debug)]
 pub struct Follower {
     _tasks: JoinSet<()>,
@@ -258,8 +258,8 @@ impl<S: Source> DeliveryTask<S> {
             }
             refused.push_back(probe);
         }
-        // Finally, use the newest notification as a probe. It changes as the log grows, so even a long series of
-        // refused entries cannot block the target indefinitely.
+        // Finally, use the newest notification as a probe. A different notification becomes the newest as the log
+        // grows, so even a long series of refused entries cannot block the target indefinitely.
         let newest = self.newest_notice(length).await.map_err(|error| format!("{error:#}"))?;
         let is_untried = |newest: &Notification| {
             !refused.iter().any(|call| matches!(call, [only] if only.sequence == newest.sequence))
@@ -306,7 +306,7 @@ impl<S: Source> DeliveryTask<S> {
     }
 
     /// Returns the target's newest notification between the cursor and entry `length`, searching back at most
-    /// `MAX_BATCHES * BATCH` entries. It may have served as a probe before.
+    /// `MAX_BATCHES * BATCH` entries. The returned notification may have served as a probe before.
     async fn newest_notice(&self, length: u64) -> anyhow::Result<Option<Notification>> {
         let mut end = length;
         for _ in 0..MAX_BATCHES {

@@ -1,4 +1,4 @@
-//! Helpers for network targets: server addresses, TLS trust and secret files.
+//! Helpers for notification targets on the network: server addresses, TLS trust and secret files.
 //!
 //! Certificate and secret files are read again for each delivery, because they may be replaced while the daemon runs.
 
@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use crate::https::read_certificates;
 use crate::machine::is_loopback_host;
 
-/// Time limit for one step of a network exchange, or for a whole run of a program.
+/// Time limit for one step of a network exchange, or for a whole run of a program that is a notification target.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A server's host and port.

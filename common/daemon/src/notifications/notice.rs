@@ -55,12 +55,12 @@ impl Notification {
     /// Creates a test notification, which has no audit entry.
     pub(super) fn test() -> Self {
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let by = printable(&tributary_process::describe_account());
+        let system_account = printable(&tributary_process::describe_account());
         Self {
             id: format!("test-{}", now.as_nanos()),
             at: format_utc(now.as_secs()),
             kind: "test".into(),
-            text: format!("test notification sent by {by}"),
+            text: format!("test notification sent by {system_account}"),
             line: String::new(),
             sequence: 0,
         }
@@ -97,9 +97,9 @@ pub(super) fn safe_text(text: &str) -> String {
     truncate_text(&without_links(&printable(text)), MAX_TEXT_CHARS)
 }
 
-/// Defangs URLs, because a notification looks trustworthy, coming from the daemon, but may quote untrusted text. A URL
-/// is any word that contains `://` or `www.`. Its dots are escaped too, since mail clients would otherwise turn its
-/// host name into a link.
+/// Defangs URLs (rewrites them so that they are not clickable), because a notification looks trustworthy, coming from
+/// the daemon, but may quote untrusted text. A URL is any word that contains `://` or `www.`. Its dots are escaped too,
+/// since mail clients would otherwise turn its host name into a link.
 fn without_links(text: &str) -> String {
     let word = |word: &str| {
         if word.contains("://") || word.to_ascii_lowercase().contains("www.") {

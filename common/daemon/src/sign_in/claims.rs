@@ -155,6 +155,7 @@ mod tests {
         let token = json!({"sub": "1", "given_name": "Given", "family_name": "Family\n"});
         let claims = Claims::new(&token, &Ok(Some(json!({"org": {"name": "Census"}}))), &settings);
         assert_eq!((&*claims.full_name, &*claims.organisation), ("Given Family", "Census"));
+        // U+202E (right-to-left override) could disguise a name, so it is replaced with a space.
         let claims = Claims::new(&token, &Ok(Some(json!({"name": "A\u{202e}B"}))), &settings);
         assert_eq!((&*claims.full_name, &*claims.organisation), ("A B", ""));
     }

@@ -60,8 +60,8 @@ struct CsrfForm {
 }
 
 impl<T: Clone + Send> Sessions<T> {
-    /// Creates an empty session store. `is_secure` means that browsers connect only over TLS, which may end at a proxy.
-    /// Sites on one host need different cookie names, because cookies are not scoped by port.
+    /// Creates an empty session store. `is_secure` means that browsers connect only over TLS, which a proxy may
+    /// terminate. Sites on one host need different cookie names, because cookies are not scoped by port.
     pub fn new(cookie_name: &str, is_secure: bool) -> Self {
         Self {
             cookie: Cookie::new(cookie_name, "Strict", is_secure),

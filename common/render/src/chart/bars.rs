@@ -21,6 +21,7 @@ const GAP: f64 = 12.0;
 
 /// Draws one row per mark, followed by the value axis. All lengths and offsets are in SVG units.
 pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
+    // A chart with an explicit range shows dots instead of bars, and so has no origin.
     let (all, origin) = (&chart.marks[..], chart.range.is_none().then_some(chart.origin));
     let marks = all.get(..MAX_BARS).filter(|_| origin.is_some()).unwrap_or(all);
     let series = index_series(marks.iter());

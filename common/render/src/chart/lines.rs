@@ -22,7 +22,7 @@ const LEGEND_SAMPLE_LENGTH: f64 = 26.0;
 /// Maximum width of a reference line's label.
 const MAX_REFERENCE_LABEL_WIDTH: f64 = 280.0;
 
-/// A mark on a line.
+/// A mark (a labelled data value) with its plotted position.
 struct Point<'a> {
     position: AxisPosition,
     value: f64,
@@ -87,6 +87,7 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
 
 /// Draws the legend: a sample of each series' line, followed by its name.
 fn draw_legend(canvas: &mut Canvas, panel: &[Vec<Point<'_>>]) {
+    // Starting at the right edge makes the first entry begin a new row.
     let mut left = canvas.width;
     for (colour, series_points) in panel.iter().enumerate() {
         let name = series_points.first().map_or("", |point| &point.mark.series);

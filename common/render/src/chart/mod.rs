@@ -64,7 +64,7 @@ pub struct Mark {
     pub position: Option<AxisPosition>,
     /// The value, if available.
     pub value: Option<f64>,
-    /// The ends of the interval. If `value` is absent, the bounds within which it is known to lie.
+    /// The ends of the interval. If `value` is absent, the bounds within which the true value is known to lie.
     pub bounds: Option<(f64, f64)>,
     /// The formatted value, or the reason that it is absent.
     pub value_label: String,

@@ -1,5 +1,6 @@
 //! Tests of chart layout, which inspect the generated SVG. The class `reach` marks the confidence interval of a bar,
-//! and `whisker` that of an isolated point in a line chart.
+//! and `whisker` that of an isolated point in a line chart. The class `bound` marks a reference line, or the outline of
+//! a mark that has bounds but no value. The classes `c0` to `c5` are the six series colours.
 
 use super::*;
 
@@ -101,6 +102,7 @@ fn a_line_breaks_where_a_group_is_missing() {
     let marks = points.map(|(rank, value)| line_mark(rank, "", value));
     let svg = chart(marks.into_iter().chain([mark("(other)", 9.0)])).to_svg_file(&[]);
     let count = |class: &str| svg.matches(&format!("class=\"{class} c0")).count();
+    // Ranks 3 and 5 are missing, which leaves three segments: 0 to 2, the isolated point 4, and 6 to 7.
     assert_eq!(["line", "band", "whisker", "dot"].map(count), [3, 2, 1, 6], "{svg}");
     let [x, y] = ["cx", "cy"].map(|name| attribute_values(&svg, "<circle", name));
     assert!(x.is_sorted() && ((x[3] - x[2]) / (x[1] - x[0]) - 2.0).abs() < 0.01, "{x:?}");

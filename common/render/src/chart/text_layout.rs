@@ -56,10 +56,10 @@ fn take_within_width(
 pub fn wrap_to_width(text: &str, max_width: f64) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in clean(text).split_whitespace() {
-        let is_full = lines.len() == MAX_LINES;
+        let is_last_allowed_line = lines.len() == MAX_LINES;
         match lines.last_mut() {
             Some(line)
-                if is_full || width(line) + character_width(' ') + width(word) <= max_width =>
+                if is_last_allowed_line || width(line) + character_width(' ') + width(word) <= max_width =>
             {
                 line.push(' ');
                 line.push_str(word);

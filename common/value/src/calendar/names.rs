@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn every_month_is_recognised_in_every_language() {
-        for year in [
+        for month_names in [
             "Januar Februar März April Mai Juni Juli August September Oktober November Dezember",
             "janvier février mars avril mai juin juillet août septembre octobre novembre décembre",
             "enero febrero marzo abril mayo junio julio agosto septiembre octubre noviembre diciembre",
@@ -102,7 +102,7 @@ mod tests {
             "januari februari maart april mei juni juli augustus september oktober november december",
             "januari februari mars april maj juni juli augusti september oktober november december",
         ] {
-            assert!(year.split(' ').map(month).eq((1..=12).map(Some)), "{year}");
+            assert!(month_names.split(' ').map(month).eq((1..=12).map(Some)), "{month_names}");
         }
     }
 

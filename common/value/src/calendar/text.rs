@@ -15,8 +15,8 @@ impl Moment {
     /// Parses an unambiguous date with an optional time, ignoring any UTC offset.
     ///
     /// Dates look like `2024-01-31`, `31.1.2024`, `31 Jan 2024` or `Jan 31, 2024`, optionally after a weekday. A time
-    /// such as `8:05`, `08:05:30.5` or `8:05 PM` follows a `T`, space, comma or colon. `20240131` counts as a number
-    /// unless a time follows; see [`Moment::parse_date`].
+    /// such as `8:05`, `08:05:30.5` or `8:05 PM` follows a `T`, space, comma or colon. `20240131` is rejected unless a
+    /// time follows, because it could be a plain number; see [`Moment::parse_date`].
     pub fn parse(text: &str) -> Option<Self> {
         Self::parse_instant(text).map(|(moment, _)| moment)
     }

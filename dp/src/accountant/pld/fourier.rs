@@ -1,7 +1,7 @@
 //! A radix-2 complex fast Fourier transform, for composing privacy loss distributions by convolution.
 //!
-//! The forward transform produces frequencies in bit-reversed order, and the backward transform expects that order,
-//! which does not affect pointwise operations. No FFT library is used, because one that supports every length takes
+//! The forward transform produces frequencies in bit-reversed order, and the backward transform expects that order. The
+//! order does not affect pointwise operations. No FFT library is used, because one that supports every length takes
 //! longer to compile than the rest of this crate.
 
 use std::ops::{Add, Mul, Sub};

@@ -32,7 +32,7 @@ use mechanism::Direction;
 pub const PLD_LABEL: &str = "estimate";
 
 /// Estimates epsilon at `delta` for a composition. `uses` pairs each mechanism with its number of releases. Adjacency
-/// is add/remove, so the larger of the two directions is returned.
+/// is add/remove, so the result is the larger of the epsilons for adding and for removing a privacy unit.
 ///
 /// The result is typically 0.1 % above the true value, and every approximation errs upwards. The module documentation
 /// explains why it is not a proven bound.
@@ -55,8 +55,8 @@ pub fn pld_epsilon(uses: &[(LossMechanism, u32)], delta: f64) -> Result<f64, DpE
     Ok(removal_epsilon.max(compose::epsilon(&uses, Direction::Add, delta)?))
 }
 
-/// Drops unused mechanisms and composes the plain Gaussians in closed form: the precision `1/z^2` of the result is the
-/// sum of theirs, where `z` is the noise multiplier.
+/// Drops mechanisms with no releases, and composes the Gaussian mechanisms without sampling in closed form: the
+/// precision `1/z^2` of the result is the sum of the precisions of their releases, where `z` is the noise multiplier.
 fn merge_gaussians(uses: &[(LossMechanism, u32)]) -> Vec<(LossMechanism, u32)> {
     let (mut precision, mut merged) = (0.0, Vec::new());
     for (mechanism, count) in uses.iter().filter(|(_, count)| *count > 0) {

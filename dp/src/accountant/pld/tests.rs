@@ -9,8 +9,8 @@ fn sampled(sampling_rate: f64, noise_multiplier: f64) -> LossMechanism {
     SampledGaussian { sampling_rate, noise_multiplier }
 }
 
-fn group(sampling_rate: f64, noise_multiplier: f64, group: u16) -> LossMechanism {
-    SampledGroup { sampling_rate, noise_multiplier, group }
+fn group(sampling_rate: f64, noise_multiplier: f64, group_size: u16) -> LossMechanism {
+    SampledGroup { sampling_rate, noise_multiplier, group: group_size }
 }
 
 /// Returns rows of (mechanism, number of releases, delta, epsilon) from the Python library dp-accounting 0.6.
@@ -36,8 +36,8 @@ fn oracle() -> Vec<(LossMechanism, u32, f64, f64)> {
 
 #[test]
 fn epsilon_matches_dp_accounting() {
-    for (mechanism, uses, delta, expected) in oracle() {
-        let value = pld_epsilon(&[(mechanism, uses)], delta).unwrap();
+    for (mechanism, releases, delta, expected) in oracle() {
+        let value = pld_epsilon(&[(mechanism, releases)], delta).unwrap();
         let error = value / expected - 1.0;
         assert!((0.0..0.01).contains(&error), "{mechanism:?}: {value} against {expected}");
     }
@@ -45,7 +45,8 @@ fn epsilon_matches_dp_accounting() {
 
 #[test]
 fn compositions_of_different_mechanisms() {
-    // Unsampled Gaussians, including those with sampling rate 1, compose in closed form.
+    // Unsampled Gaussians, including those with sampling rate 1, compose in closed form: four releases with noise
+    // multiplier 2 equal one with noise multiplier `2 / sqrt(4) = 1`.
     let gaussians = [
         (Gaussian { noise_multiplier: 2.0 }, 3),
         (sampled(1.0, 2.0), 1),

@@ -5,7 +5,8 @@
 //! r the ratio of the adaptive clipping count's sensitivity to the gradient's. A lane is one element of the securely
 //! aggregated vector, and the clamp bounds a node's quantised coordinates. Wide encoding is the default quantisation. A
 //! value is in real units before it is multiplied by the scale s, and in integer units afterwards. Any other "unit" is
-//! a privacy unit.
+//! a privacy unit. `room` is the magnitude, in real units, that a node's coordinate must be able to reach without being
+//! clamped.
 
 use serde::{Deserialize, Serialize};
 
@@ -62,7 +63,8 @@ pub struct Release {
     pub honest_survivors: u16,
     /// Bound L of a node's coordinate before noise, in integer units.
     pub clamp: i64,
-    /// Per-coordinate bound on the log-ratio between a sum of h noise shares and a single discrete Gaussian.
+    /// Per-coordinate bound on the log-ratio of the probabilities under a sum of h noise shares and under a single
+    /// discrete Gaussian.
     pub tau: f64,
     /// Bound of the sum's noise in every coordinate, exceeded with probability at most 1e-6 per
     /// release, when all n nodes survive. In integer units.
@@ -128,17 +130,18 @@ impl Release {
         let eta = p.effective_float_error()?;
         let (root_d, n) = ((p.dimension as f64).sqrt(), f64::from(p.cohort));
         let scale = resolution * root_d / p.clip_norm;
-        let one_unit = scale * p.clip_norm * (1.0 + eta) * (1.0 + SLACK);
+        let max_unit_norm = scale * p.clip_norm * (1.0 + eta) * (1.0 + SLACK);
         // Rounding adds less than one integer unit per coordinate. The product scale * S is itself rounded, with an
         // error of at most 2^-22 as long as the product is below 2^31, the largest clamp. That error occurs in the sums
         // of both neighbouring datasets.
         let rounding = root_d * (1.0 + 2.0_f64.powi(-20));
+        // `count_share` is the ratio r, which is 0 without adaptive clipping.
         let count_scale = match p.count_share()? {
             share if share > 0.0 => Some(2.0 * share * scale * p.clip_norm),
             _ => None,
         };
-        let count = count_scale.map_or(0.0, |s| s / 2.0);
-        let combined_norm = (one_unit * one_unit + count * count).sqrt() * (1.0 + SLACK);
+        let count_sensitivity = count_scale.map_or(0.0, |s| s / 2.0);
+        let combined_norm = (max_unit_norm * max_unit_norm + count_sensitivity * count_sensitivity).sqrt() * (1.0 + SLACK);
         let worst_case = (combined_norm + rounding) * (1.0 + SLACK);
         let sensitivity = match p.compact {
             // Floating-point error in the product `scale * S` changes the input of stochastic rounding, so add it to
@@ -152,6 +155,7 @@ impl Release {
         let share = p.noise_multiplier * sensitivity / f64::from(honest_survivors).sqrt();
         let sigma_local = (share * (1.0 + SLACK)).max(MIN_SIGMA_LOCAL);
         let noise_tail = kappa(p.dimension) * p.largest_share(sigma_local) * n.sqrt();
+        // With `apart`, each coordinate belongs to a single node.
         let contributors = if p.apart { 1 } else { p.cohort };
         let max_clamp = ((LANE_LIMIT - noise_tail) / f64::from(contributors)).floor();
         let lowest_clamp = min_clamp(p, resolution);
@@ -159,7 +163,7 @@ impl Release {
             let (clamp, needed) = (max_clamp as i64, lowest_clamp as i64);
             return Err(DpError::LanesOverflow { cohort: p.cohort, clamp, needed });
         }
-        let reachable = max_coordinate(p, one_unit, count_scale).ceil();
+        let reachable = max_coordinate(p, max_unit_norm, count_scale).ceil();
         let clamp = max_clamp.min(reachable).max(lowest_clamp) as i64;
         Ok(Self {
             parameters: p.clone(),
@@ -290,20 +294,20 @@ impl TryFrom<Stated> for Release {
 }
 
 /// Returns the largest value that a coordinate of a node's sum can reach before noise, in integer units, allowing for
-/// at least the required `room`. `one_unit` is the largest contribution of a clipped unit.
-fn max_coordinate(p: &ReleaseParameters, one_unit: f64, count_scale: Option<f64>) -> f64 {
+/// at least the required `room`. `max_unit_norm` is the largest contribution of a clipped unit.
+fn max_coordinate(p: &ReleaseParameters, max_unit_norm: f64, count_scale: Option<f64>) -> f64 {
     let room = p.room.map_or(0.0, |room| room / p.clip_norm);
     let units = room.max(p.max_units_per_node as f64);
     if p.compact.is_none() {
-        return one_unit * units + 1.0;
+        return max_unit_norm * units + 1.0;
     }
     let sampled = units.min(sample_size_bound(p.sampling_rate * units));
-    let rotated = p.dimension - usize::from(count_scale.is_some());
-    let block = Rotation::block_size(rotated) as f64;
+    let rotated_dimension = p.dimension - usize::from(count_scale.is_some());
+    let block = Rotation::block_size(rotated_dimension) as f64;
     let spread = kappa(p.dimension) / block.sqrt();
     // The adaptive clipping count is not rotated, so it stays in one coordinate.
-    let count = count_scale.map_or(0.0, |s| s / 2.0);
-    (one_unit * spread.min(1.0)).max(count) * sampled + 1.0
+    let count_sensitivity = count_scale.map_or(0.0, |s| s / 2.0);
+    (max_unit_norm * spread.min(1.0)).max(count_sensitivity) * sampled + 1.0
 }
 
 /// Returns the smallest useful clamp: sixteen times the root-mean-square coordinate of one clipped contribution.

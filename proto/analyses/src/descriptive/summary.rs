@@ -37,8 +37,8 @@ pub struct Summary {
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Characteristic {
     /// A numeric column, which has five cells. A value, clamped and mapped to `x` in [-1, 1], adds `x` to the first and
-    /// `2x² - 1` to the second. The sum of `x²` derived from that cell has half the noise that a cell of `x²` would
-    /// have, at the same sensitivity. A missing value adds `√2` to the third.
+    /// `2x² - 1` to the second. The sum of `x²` derived from the second cell has half the noise that a cell of `x²`
+    /// would have, at the same sensitivity. A missing value adds `√2` to the third.
     ///
     /// A value also adds `3x(1 - x²)` and `(1 - x²)(1 - 4x²)` to the last two, which give skewness and kurtosis. They
     /// need no extra noise: with `t = x²`, the squared L2 norm of a value's contribution to all five cells is
@@ -101,6 +101,7 @@ impl Summary {
             self.characteristics.iter().map(|characteristic| characteristic.reader(context));
         let readers = readers.collect::<Result<Vec<_>, _>>()?;
         let groups = GroupReader::new(&self.groups, context)?;
+        // The added 1, here and in `squared_norm`, is for the cell that counts the group's records.
         let part_length = 1 + readers.iter().map(Reader::cell_count).sum::<usize>();
         let parts = groups.count + usize::from(!self.groups.is_empty());
         let squared_norm = 1.0 + readers.iter().map(Reader::squared_norm).sum::<f64>();
@@ -174,6 +175,7 @@ impl Reader<'_> {
         }
     }
 
+    /// Returns the largest squared L2 norm of one unweighted record's contribution to this characteristic's cells.
     fn squared_norm(&self) -> f64 {
         match self {
             Self::Number { .. } => 2.0,

@@ -46,15 +46,16 @@ impl Binning {
                 .map(|value| f64::from(value.is_some_and(|value| value != CellValue::Missing)))
                 .collect();
         }
-        let missing = rows.len().saturating_sub(1);
-        let present = rows.get(..missing).unwrap_or_default();
+        let missing_value_cell = rows.len().saturating_sub(1);
+        let present = rows.get(..missing_value_cell).unwrap_or_default();
         let mut groups = match grid {
             Grid::Categories(_) => group_categories(present, noise, max_bins - 1),
             Grid::Listed(_) | Grid::Ranges(_) => group_numbers(present, noise, max_bins - 1),
         };
-        groups.push(vec![missing]);
+        groups.push(vec![missing_value_cell]);
 
-        // Cells of a group without rows stay in bin 0, so that every table counts every row.
+        // Cells of a group whose estimated row count is zero stay in bin 0, so that any rows that they do contain are
+        // still counted in every marginal.
         let mut bin_of_cell = vec![0; values.len()];
         let mut bins = Vec::new();
         for group in groups {

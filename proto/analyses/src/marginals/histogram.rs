@@ -1,7 +1,7 @@
 //! Estimates one column's distribution from the noisy counts of the first two rounds.
 //!
-//! Most cells of a wide grid are empty. Keeping their positive noise would invent outliers and missing values, so a
-//! cell keeps its count only if it is statistically significant, alone or together with its neighbours.
+//! Most cells of a wide grid are empty. Keeping their positive noise would create spurious outliers and missing values,
+//! so a cell keeps its count only if it is statistically significant, alone or together with its neighbours.
 
 use super::CountTable;
 use super::grid::Grid;

@@ -58,7 +58,7 @@ struct Refinement {
 struct Column {
     grid: Grid,
     binning: Binning,
-    /// The standard deviation of one cell's count.
+    /// The standard deviation of the noise in one cell's count.
     noise: f64,
 }
 
@@ -161,7 +161,8 @@ impl<'a> Stages<'a> {
         self.table_noise(noise, all_pairs(self.grids.len()).len(), self.pair_rounds)
     }
 
-    /// Returns a count's noise, in rows, if `tables` tables share a round and are averaged over `rounds` rounds.
+    /// Returns the standard deviation of a count's noise, in rows, if `tables` tables share a round and are averaged
+    /// over `rounds` rounds.
     fn table_noise(&self, noise: f64, tables: usize, rounds: usize) -> f64 {
         let noise_factor = (tables.max(1) as f64 / rounds.max(1) as f64).sqrt();
         (bounded(noise) * rows_per_unit(self.context) * noise_factor).max(MIN_NOISE)
@@ -195,6 +196,8 @@ impl<'a> Stages<'a> {
             .min(MAX_TOTAL_TRIPLE_CELLS)
     }
 
+    /// Returns the largest number of rows per person that the first round distinguishes, or `None` if a privacy unit
+    /// has only one row.
     fn person_size_limit(&self) -> Option<usize> {
         self.context
             .records_per_person
@@ -343,8 +346,8 @@ fn significant_decimals(table: &CountTable) -> u8 {
         .unwrap_or(0)
 }
 
-fn all_pairs(width: usize) -> Vec<Vec<usize>> {
-    (0..width).flat_map(|a| (a + 1..width).map(move |b| vec![a, b])).collect()
+fn all_pairs(column_count: usize) -> Vec<Vec<usize>> {
+    (0..column_count).flat_map(|a| (a + 1..column_count).map(move |b| vec![a, b])).collect()
 }
 
 /// Returns the total number of cells in the tables of all column pairs, given each column's number of bins.

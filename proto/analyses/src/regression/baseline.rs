@@ -52,21 +52,24 @@ impl Baseline {
         }
         let total: f64 = histogram.iter().map(|bin| bin.events).sum();
         // Heuristic: the number of intervals is proportional to the square root of the signal-to-noise ratio.
-        let count = (((total / noise).sqrt() / 3.5) as usize).clamp(3, MAX_INTERVALS);
+        let max_intervals = (((total / noise).sqrt() / 3.5) as usize).clamp(3, MAX_INTERVALS);
         let mut at_risk: f64 = histogram.iter().map(|bin| bin.events + bin.censored).sum();
         let (mut widths, mut events, mut bins) = (vec![0.0], vec![0.0], Vec::new());
         let mut remaining = total;
         for counts in histogram {
-            let (current, share) = (events[events.len() - 1], total / count as f64);
-            if current + counts.events / 2.0 > share
-                && current.min(remaining) > share / 2.0
-                && events.len() < count
+            let (interval_events, target_events) = (events[events.len() - 1], total / max_intervals as f64);
+            // Start a new interval if the middle of this bin lies beyond the target event count, provided that the
+            // current interval and the remaining bins each have more than half of that count.
+            if interval_events + counts.events / 2.0 > target_events
+                && interval_events.min(remaining) > target_events / 2.0
+                && events.len() < max_intervals
             {
                 widths.push(0.0);
                 events.push(0.0);
             }
             let interval = events.len() - 1;
             let leaving = counts.events + counts.censored;
+            // This is the life-table estimate: records that leave during the bin are at risk for half of it.
             let hazard = counts.events / (at_risk - leaving / 2.0).max(noise);
             bins.push(Bin { counts, interval, start: widths[interval], hazard });
             widths[interval] += hazard;
@@ -84,6 +87,8 @@ impl Baseline {
     pub fn locate(&self, observation: Observation) -> (usize, f64) {
         let (index, position) = self.grid.locate(observation.duration);
         let Some(bin) = self.bins.get(index) else { return (0, 0.0) };
+        // `share` is the fraction of the bin's hazard to which the record is exposed. Positions within a bin run from 0
+        // to 1.
         let share = if observation.outcome == 1.0 {
             (0.5 + position - bin.counts.event_position).clamp(0.01, 1.0)
         } else {

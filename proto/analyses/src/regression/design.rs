@@ -186,18 +186,18 @@ impl Design {
     /// Returns the matrix that maps `size` fitted parameters (terms, then baseline) to coefficients in the columns'
     /// original units. The rows are in the order of `result_names`, and any further rows are zero.
     pub fn to_original_units(&self, standardisation: &Standardisation, size: usize) -> Matrix {
-        let (count, first) = (self.terms.len(), usize::from(self.has_intercept()));
+        let (term_count, first_term_row) = (self.terms.len(), usize::from(self.has_intercept()));
         let mut map = Matrix::diagonal(size, 0.0);
         for (term, (centre, factor)) in
             standardisation.centres.iter().zip(&standardisation.factors).enumerate()
         {
-            map[(first + term, term)] = *factor;
+            map[(first_term_row + term, term)] = *factor;
             if self.has_intercept() {
                 map[(0, term)] = -centre * factor;
             }
         }
         if self.has_intercept() {
-            map[(0, count)] = 1.0;
+            map[(0, term_count)] = 1.0;
         }
         map
     }

@@ -144,8 +144,11 @@ impl Fit {
         self.shifts[output] += damp(step, noise / curvature, &mut self.shift_variances[output]);
     }
 
-    /// Takes a damped, bounded step in the relative scale, and adjusts the shifts so that the centres stay fixed.
+    /// Takes a damped, bounded step in the relative scale, and adjusts the shifts so that a corrected score that equals
+    /// its centre ([`Adjustment::centres`]) stays unchanged.
     fn update_scale(&mut self, residual: f64, derivative: f64, noise: f64) {
+        // `step` is the relative change of the scale. After damping, one round multiplies the scale by 0.4 to 2, so the
+        // scale stays positive.
         let step = (-residual / derivative).clamp(-1.0, 2.0);
         let step = damp(step, noise / derivative, &mut self.scale_variance).clamp(-0.6, 1.0);
         self.scale *= 1.0 + step;

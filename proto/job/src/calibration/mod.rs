@@ -74,7 +74,7 @@ pub enum Statistic {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Calibration {
     response: Response,
-    /// Training rounds before the first calibration round.
+    /// The index of the first calibration round among the training rounds, counted from 0.
     first_round: u32,
     rounds: u32,
     output_layer: OutputLayer,
@@ -142,7 +142,8 @@ impl Calibration {
     /// Returns the statistic for a training round, assuming no empty rounds.
     ///
     /// Scale and shift are correlated, so they are fitted in alternate rounds (Gauss-Seidel). The shift comes first
-    /// because it may be far off, and gets all rounds of the second half because the mean prediction matters most.
+    /// because its initial error may be large, and gets all rounds of the second half because the mean prediction
+    /// matters most.
     pub(crate) fn scheduled_statistic(&self, training_round: u32) -> Option<Statistic> {
         Some(match training_round.checked_sub(self.first_round)? {
             0 => Statistic::Totals,

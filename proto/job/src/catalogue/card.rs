@@ -278,7 +278,7 @@ pub(super) fn is_iso_date(text: &str) -> bool {
     text.len() == 10 && text.bytes().enumerate().all(is_valid_byte) && Moment::parse(text).is_some()
 }
 
-/// Whether a text is an email address that DCAT-US accepts.
+/// Whether a text is an email address that the catalogue metadata standard DCAT-US accepts.
 fn is_email(text: &str) -> bool {
     let is_local_part_char = |c: char| c.is_ascii_alphanumeric() || "_~!$&'()*+,;=:.-".contains(c);
     let is_host_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');

@@ -67,7 +67,7 @@ pub struct Budget {
     /// The delta at which the agency computes the spent epsilon, both for this budget and for the epsilon limits of
     /// studies and projects.
     pub delta: f64,
-    /// The remaining budget, if the agency publishes that and the reader may see it.
+    /// The remaining budget, if the agency publishes it and the user who reads these limits may see it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining: Option<Remaining>,
 }

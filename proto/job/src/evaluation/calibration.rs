@@ -130,6 +130,8 @@ impl Mean {
     /// deviation of a numeric label.
     #[must_use]
     pub fn new(outcome: String, overall: Comparison, scale: f64, outcomes: u32) -> Self {
+        // `z_score(n)` is the Bonferroni-corrected 95 % z-score for `n` tests. The ratio widens the 95 % margin to the
+        // stricter significance level.
         let margin_factor = z_score(outcomes.saturating_mul(FALSE_ALARM_DIVISOR)) / z_score(1);
         let is_biased =
             overall.gap() > (MEAN_TOLERANCE * scale).max(margin_factor * overall.margin);
@@ -193,7 +195,8 @@ mod tests {
         assert!(is_biased(0.12, 0.25, 0.01, 1));
         assert!(is_biased(0.99, 0.96, 0.005, 1), "the rare outcome is the negative one");
         assert!(!is_biased(0.23, 0.25, 0.001, 1), "within 15 %");
-        assert!(!is_biased(0.12, 0.25, 0.1, 1), "too few records");
+        assert!(!is_biased(0.12, 0.25, 0.1, 1), "the gap is within the widened error margin");
+        // The same gap is significant for a single outcome, but not after the correction for 26 outcomes.
         assert!(is_biased(0.02, 0.04, 0.012, 1) && !is_biased(0.02, 0.04, 0.012, 26));
     }
 

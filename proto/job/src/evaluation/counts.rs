@@ -130,7 +130,7 @@ impl<'a> Counts<'a> {
     }
 
     /// Returns the expected calibration error: the record-weighted mean gap between predicted probability and observed
-    /// rate. `None` for models without bins.
+    /// rate. Returns `None` for models without probability bins, such as language models and regressions.
     pub(super) fn calibration_error(&self) -> Option<f64> {
         if self.bin_count() < 2 || !self.bins.has_accuracy() {
             return None;
@@ -207,10 +207,10 @@ impl<'a> Counts<'a> {
         let (mean, variance) = (0.797_885, 0.363_381);
         let (mut sum, mut squares) = (0.0, 0.0);
         for group in self.groups() {
-            let (noise, sampling_variance) =
+            let (noise_variance, sampling_variance) =
                 (sigma * sigma * group.bins, weight * group.sampling_variance);
-            sum += mean * (noise.sqrt() + sampling_variance.sqrt());
-            squares += variance * (noise + sampling_variance);
+            sum += mean * (noise_variance.sqrt() + sampling_variance.sqrt());
+            squares += variance * (noise_variance + sampling_variance);
         }
         let values = 2.0 * self.bin_count() as f64;
         // Clamping a noisy count at zero raises its mean by at most `sigma / sqrt(2 pi)`, about `0.4 sigma`.
@@ -238,7 +238,7 @@ mod tests {
     /// The negatives in four bins, the positives in the same bins, and the loss.
     const SUM: [f64; 9] = [310.0, 40.0, 205.0, 30.0, 21.0, 40.0, 70.0, 190.0, 40.0];
 
-    /// Finite differences agree with the analytic derivatives.
+    /// Finite differences agree with the analytic derivatives, for noise with a standard deviation of 3.
     #[test]
     fn noise_propagation_matches_finite_differences() {
         let counts = Counts::from_sum(&SUM, Bins::Probability).unwrap();
@@ -283,7 +283,7 @@ mod tests {
     #[test]
     fn single_bin_sum_is_read_as_language_model_counts() {
         // The tokens fill 100 context windows, a quarter of them are predicted correctly, and the loss is 2 nats per
-        // token.
+        // token. The last value is the total loss of 200 divided by `LOSS_CAP`.
         let sum = [75.0, 25.0, 25.0];
         let counts = Counts::from_sum(&sum, Bins::Confidence).unwrap();
         assert_eq!((counts.records, counts.accuracy(), counts.log_loss()), (100.0, 0.25, 2.0));

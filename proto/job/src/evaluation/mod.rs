@@ -6,7 +6,7 @@
 //! - for a language model, the fractions of the context window that were predicted wrongly and correctly;
 //! - for a custom network with numeric targets (`model.target`, used instead of a label), 1 to the record count (the
 //!   loss is the mean squared error);
-//! - for a numeric or count label, four shares that sum to 1 and encode the error (`regression_contribution`).
+//! - for a numeric or count label, four fractions that sum to 1 and encode the error (`regression_contribution`).
 //!
 //! The holdout split is derived from the values that the job reads from each record, so this job never trains on
 //! held-out records. A job that reads other columns holds out different records. This module accesses neither records

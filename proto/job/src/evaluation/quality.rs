@@ -41,7 +41,7 @@ pub struct Quality {
 }
 
 impl Quality {
-    /// Reads a sum of `2 bins + 1` values in units of records: the counts of [`super::Bins`], then the loss.
+    /// Reads a sum of `2 * bin count + 1` values in units of records: the counts of [`super::Bins`], then the loss.
     /// `None` if the sum has another shape or the noisy record count is below 1.
     pub fn from_sum(sum: &[f64], source: &SumProperties) -> Option<Self> {
         let counts = Counts::from_sum(sum, source.bins)?;
@@ -80,22 +80,24 @@ mod tests {
     #[test]
     fn metrics_match_a_worked_example() {
         // Of four bins, the first has 10 negatives and 1 positive, the third has 5 negatives, and the last has 9
-        // positives.
+        // positives. The sum lists the negatives per bin, the positives per bin, and the total loss divided by
+        // `LOSS_CAP` (8).
         let sum = [10.0, 0.0, 5.0, 0.0, 1.0, 0.0, 0.0, 9.0, 2.5];
         let q = Quality::from_sum(&sum, &source(Bins::Probability, 0.0)).unwrap();
         assert_eq!((q.records, q.accuracy, q.log_loss), (25.0, Some(19.0 / 25.0), 0.8));
         assert_eq!(q.auc, Some((1.0 * 5.0 + 9.0 * 15.0) / 150.0));
+        // Each term is a bin's record count times the distance between its share of positives and its midpoint.
         let expected = (11.0 * (1.0 / 11.0 - 0.125_f64).abs() + 5.0 * 0.625 + 9.0 * 0.125) / 25.0;
         assert!((q.calibration_error.unwrap() - expected).abs() < 1e-12);
-        let binomial = 1.96 * (0.76 * 0.24 / 25.0_f64).sqrt();
-        assert!((q.accuracy_within.unwrap() - binomial).abs() < 1e-12);
+        let binomial_half_width = 1.96 * (0.76 * 0.24 / 25.0_f64).sqrt();
+        assert!((q.accuracy_within.unwrap() - binomial_half_width).abs() < 1e-12);
         let four_per_person = SumProperties { weight: 4.0, ..source(Bins::Probability, 0.0) };
         let clustered = Quality::from_sum(&sum, &four_per_person).unwrap();
-        assert!((clustered.accuracy_within.unwrap() - 2.0 * binomial).abs() < 1e-12);
+        assert!((clustered.accuracy_within.unwrap() - 2.0 * binomial_half_width).abs() < 1e-12);
         let noisy = Quality::from_sum(&sum, &source(Bins::Probability, 1.0)).unwrap();
-        assert!(noisy.accuracy_within.unwrap() > binomial);
-        let classes = Quality::from_sum(&sum, &source(Bins::Confidence, 0.0)).unwrap();
-        assert_eq!((classes.accuracy, classes.auc), (Some(10.0 / 25.0), None));
+        assert!(noisy.accuracy_within.unwrap() > binomial_half_width);
+        let multiclass = Quality::from_sum(&sum, &source(Bins::Confidence, 0.0)).unwrap();
+        assert_eq!((multiclass.accuracy, multiclass.auc), (Some(10.0 / 25.0), None));
     }
 
     #[test]

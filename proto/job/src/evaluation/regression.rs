@@ -55,7 +55,8 @@ impl RegressionMetrics {
         let [absolute, baseline_loss] = counts.regression_means()?;
         let (n, loss) = (counts.records, counts.log_loss() / LOSS_CAP);
         // The variance of a mean of values in `[0, 1]` is at most that of a proportion. Adding two successes and two
-        // failures (Agresti-Coull) keeps the variance positive at a mean of 0 or 1.
+        // failures (Agresti-Coull) keeps the variance positive at a mean of 0 or 1. `source.weight`, the maximum weight
+        // of one privacy unit in records, inflates the variance because a person's records are correlated.
         let deviation = |mean: f64, noise: f64| {
             let p = (mean * n + 2.0) / (n + 4.0);
             (source.weight * p * (1.0 - p) / n + noise * noise).sqrt()
@@ -117,6 +118,7 @@ mod tests {
     #[test]
     fn regression_metrics_are_recovered_from_the_sum() {
         let mut sum = [0.0; REGRESSION_LEN];
+        // The three records' losses add up to 0.625, and their baseline losses to 3.
         let records = [(0.5, 0.125, 0.5), (1.0, 0.5, 2.0), (0.0, 0.0, 0.5)];
         for _ in 0..1000 {
             for (absolute, loss, baseline_loss) in records {
@@ -126,21 +128,21 @@ mod tests {
             }
         }
         let found = EvaluationMetrics::from_sum(&sum, &SOURCE, 1.96).unwrap();
-        let misses = found.misses.unwrap();
-        let explained = misses.explained.unwrap();
+        let regression_metrics = found.misses.unwrap();
+        let explained = regression_metrics.explained.unwrap();
         assert!((found.records - 3000.0).abs() < 1e-6 && found.accuracy.is_none());
         assert!((found.log_loss.value - 0.625 / 3.0).abs() < 1e-9);
-        assert!((misses.absolute.value - 0.5).abs() < 1e-9);
+        assert!((regression_metrics.absolute.value - 0.5).abs() < 1e-9);
         assert!((explained.value - (1.0 - 0.625 / 3.0)).abs() < 1e-9);
         assert!(explained.low < 0.79 && explained.high > 0.8);
         let noisy =
             EvaluationMetrics::from_sum(&sum, &SumProperties { sigma: 20.0, ..SOURCE }, 1.96)
                 .unwrap();
-        assert!(noisy.misses.unwrap().absolute.high > misses.absolute.high);
+        assert!(noisy.misses.unwrap().absolute.high > regression_metrics.absolute.high);
         assert!(Quality::from_sum(&sum, &SOURCE).unwrap().misses.is_some());
         // `explained` is absent if the baseline loss is indistinguishable from zero (first case), or is unknown because
         // a count model with exposures was evaluated with noise (second case).
-        let hidden = [
+        let sources_without_explained = [
             SumProperties { sigma: 900.0, ..SOURCE },
             SumProperties {
                 sigma: 1.0,
@@ -148,9 +150,9 @@ mod tests {
                 ..SOURCE
             },
         ];
-        for source in hidden {
-            let misses = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap().misses.unwrap();
-            assert_eq!(misses.explained, None);
+        for source in sources_without_explained {
+            let regression_metrics = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap().misses.unwrap();
+            assert_eq!(regression_metrics.explained, None);
         }
     }
 }

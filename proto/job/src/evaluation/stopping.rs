@@ -226,7 +226,9 @@ mod tests {
         }
     }
 
-    /// A sum with two bins and 1000 records, of which `right` are correct.
+    /// Returns a sum over 1000 records, of which `right` are predicted correctly. Its values are the true negatives,
+    /// false positives, false negatives, true positives and loss. Each class has half of the records, and the
+    /// fixed-point scale is 10, which gives the factor 5.
     fn sum(right: i64) -> Vec<i64> {
         vec![right * 5, (1000 - right) * 5, (1000 - right) * 5, right * 5, 500]
     }
@@ -320,7 +322,7 @@ mod tests {
             let trials = 4000;
             let progress =
                 (0..trials).filter(|_| !rules.evaluate(&[noisy(), noisy()]).stops).count();
-            // The limit is 2.5 % plus four binomial standard deviations.
+            // The upper limit is 2.5 % of the trials plus four binomial standard deviations.
             assert!(progress <= 140 && progress > 30, "{metric:?}: {progress} of {trials}");
         }
     }

@@ -47,8 +47,8 @@ impl Clipping {
 pub(crate) fn accounts_for_clipping(spec: &JobSpec, plan: &Plan) -> bool {
     let training = plan.main();
     let layer = spec.model.family().last_layer(spec.data.input_width());
-    let is_by_record = layer.is_some_and(|layer| layer.is_whole) && training.unit == Unit::Record;
-    is_by_record && training.version.attribution_accounts_for_clipping()
+    let is_record_level_linear = layer.is_some_and(|layer| layer.is_whole) && training.unit == Unit::Record;
+    is_record_level_linear && training.version.attribution_accounts_for_clipping()
 }
 
 #[cfg(test)]
@@ -106,6 +106,7 @@ mod tests {
         for other in [text("attribution = true\n"), persons] {
             assert_eq!(clipping_for(&job(&other), None), None, "{other}");
         }
+        // Attribution accounts for clipping only from manifest version 8 on.
         let version_7_job = Job::new(Manifest { version: 7, ..manifest(&linear) }).unwrap();
         assert_eq!(clipping_for(&version_7_job, None), None);
     }

@@ -33,7 +33,8 @@ pub(super) const MIN_RIDGE: f64 = 1e-6;
 /// Maximum number of times that the ridge is doubled to make the matrix positive definite.
 pub(super) const MAX_RIDGE_DOUBLINGS: u32 = 40;
 
-/// Score bound, as a multiple of the root mean square score. Few records exceed it.
+/// Bound on the magnitude of a record's score, as a multiple of the root mean square score. Few scores exceed the
+/// bound.
 pub(super) const MAX_SCORE: f64 = 1.5;
 
 /// From manifest version 8, `min(MAX_SCORE, CLIPPED_SCORE_FACTOR * r)` replaces [`MAX_SCORE`]. Here

@@ -9,7 +9,7 @@ use super::spec::Metric;
 /// The parameters needed to interpret noisy counts.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct RateParameters {
-    /// Standard deviation of the noise in each value, in records.
+    /// Standard deviation of the noise in each count, in records.
     pub(super) sigma: f64,
     /// Maximum weight of one privacy unit in a group, in records: see [`crate::evaluation::SumProperties::weight`].
     pub(super) weight: f64,
@@ -108,12 +108,14 @@ impl Rate {
         let [[true_negatives, false_positives], [false_negatives, true_positives]] =
             counts.records.map(|label| label.map(|n| n.max(0.0)));
         let (low, high) = (parameters.threshold, 1.0 - parameters.threshold);
-        let squares = (false_positives
+        let mean_squared_residual = (false_positives
             + false_negatives
             + low * low * true_negatives
             + high * high * true_positives)
             / records;
-        let sampling = (squares - value * value).max(0.0) * parameters.weight / records;
+        let sampling = (mean_squared_residual - value * value).max(0.0) * parameters.weight / records;
+        // Times `records`, the metric's derivative has the magnitude 1 for the sum of predictions, `1 + value` for each
+        // of the two counts of positive records, and `|value|` for each of the two counts of negative records.
         let positive_derivative = 1.0 + value;
         let squared_derivatives =
             1.0 + 2.0 * positive_derivative * positive_derivative + 2.0 * value * value;
@@ -171,6 +173,7 @@ mod tests {
                 perturbed.records[label][predicted] += 1e-4;
                 squares += change(perturbed);
             }
+            // The noise variance of each count is 3^2 = 9.
             let (noise, expected) = (rate(&COUNTS).noise, 9.0 * squares);
             assert!((noise / expected - 1.0).abs() < 1e-3, "{metric:?}: {noise} {expected}");
         }
@@ -195,6 +198,7 @@ mod tests {
             Rate::from_counts(Metric::TruePositiveRate, &COUNTS, &rate_parameters(60.0))
                 .unwrap_err();
         assert_eq!(shortfall.records, 400.0);
+        // The denominator sums two noisy counts, so it must reach `MIN_SIGNAL_TO_NOISE * 60 * sqrt(2)`.
         assert!((shortfall.needed - 300.0 * 2.0_f64.sqrt()).abs() < 1e-9);
         assert!(Rate::from_counts(Metric::Accuracy, &COUNTS, &rate_parameters(60.0)).is_ok());
         let empty = Counts::default();

@@ -55,7 +55,8 @@ fn fairness_sum(job: &Job, true_positive_rate: [f64; 2]) -> Vec<i64> {
     sum.iter().map(|value| (value * planned.scale()) as i64).collect()
 }
 
-/// Runs the job with these sums in its fairness rounds, until the sums run out.
+/// Runs the job with these sums in its fairness rounds, until the sums run out. All other rounds get an arbitrary
+/// constant sum.
 fn run(job: &Job, sums: &[Vec<i64>]) -> ModelState {
     let (plan, mut state, mut sums) = (job.plan(), job.initial_state(), sums.iter());
     while let Some(planned) = plan.next(&state) {
@@ -79,6 +80,8 @@ fn run(job: &Job, sums: &[Vec<i64>]) -> ModelState {
 fn fairness_rounds_come_last_in_every_schedule() {
     let once = text(ATTRIBUTION);
     let periodic = once.replace("[evaluation]\n", "[evaluation]\nevery = 4\nkeep = \"best\"\n");
+    // The earlier rounds are one statistics round, which a continued job omits, ten training rounds, and one evaluation
+    // (`once`) or three (`periodic`).
     for (text, is_continuation, earlier_rounds) in
         [(&once, false, 12), (&once, true, 11), (&periodic, false, 14), (&periodic, true, 13)]
     {
@@ -114,6 +117,7 @@ fn fairness_attempts_are_planned_and_the_gate_limit_is_hashed() {
         (planned.count, planned.release.parameters.noise_multiplier)
     };
     let found = ["fairness", "direction", "attribution"].map(noise);
+    // The direction and attribution rounds use `ATTRIBUTION_NOISE_FACTOR` times the fairness round's noise multiplier.
     assert_eq!(found, [(3, 9.73), (3, 19.46), (3, 19.46)]);
     assert!(plan.epsilon().unwrap().unwrap().epsilon <= 2.0);
     assert_eq!(charged(self::job("").plan(), "direction"), 0);

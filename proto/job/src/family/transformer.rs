@@ -13,7 +13,7 @@ const MAX_MICROBATCH_POSITIONS: u64 = 1 << 16;
 /// Maximum logits per microbatch: one gigabyte in f32.
 const MAX_MICROBATCH_LOGITS: u64 = 1 << 28;
 
-/// Checks a microbatch's size before anything is allocated.
+/// Checks a microbatch's size before anything is allocated. `logits` is the number of logits per position.
 pub(super) fn check_memory(microbatch: u32, context: u32, logits: u32) -> Result<(), SpecError> {
     let positions = u64::from(microbatch) * u64::from(context);
     let problem = if positions > MAX_MICROBATCH_POSITIONS {
@@ -35,7 +35,7 @@ pub(super) fn check_memory(microbatch: u32, context: u32, logits: u32) -> Result
 /// Estimates one thread's activation bytes for a microbatch: ten vectors of model width and four of feed-forward width
 /// per position and block, three logit vectors per predicted position, and the same again for gradients. This matches
 /// measurements from the torch crate's example `lm_step` (3 repeats of its model `1m`), for microbatches of 1 to 32
-/// windows.
+/// windows. `predicted_fraction` is the fraction of positions for which logits are computed.
 pub(super) fn microbatch_bytes(
     [layers, width, hidden, microbatch]: [u32; 4],
     predicted_fraction: f64,

@@ -46,6 +46,8 @@ impl Job {
         let values = decode_sum(operation, sum)?;
         let source = SumProperties { sigma, ..self.evaluation_source()? };
         let mut quality = Quality::from_sum(&values, &source)?;
+        // Before manifest version 13, the half-width of the accuracy's confidence interval (`accuracy_within`) treats
+        // the records of one privacy unit as independent.
         if !operation.version.has_clustered_accuracy_interval() {
             let independent_records = SumProperties { weight: 1.0, ..source };
             quality.accuracy_within =
@@ -55,7 +57,8 @@ impl Job {
     }
 
     /// Computes the model's calibration from an evaluation round's packed sum, assuming that all agencies added noise.
-    /// Returns `None` if the job has no evaluation, or if [`Calibration::from_sum`] does.
+    /// Returns `None` if the job has no evaluation, or if the sum is malformed or [`Calibration::from_sum`] returns
+    /// `None`.
     #[must_use]
     pub fn calibration(&self, sum: &[u8], norm: &Normalisation) -> Option<Calibration> {
         let (data, values) = (&self.spec().data, decode_sum(self.plan.evaluation()?, sum)?);
@@ -106,7 +109,7 @@ mod tests {
             let operation = job.plan().evaluation().unwrap();
             let source = job.evaluation_source().unwrap();
             assert!(source.weight > 1.0);
-            // Every bin has 50 records.
+            // Every value of the sum corresponds to 50 records.
             let counts = vec![(50.0 * operation.scale()) as i64; operation.vector_len as usize];
             let sum = operation.pack(&operation.to_lanes(&counts));
             let values = super::decode_sum(operation, &sum).unwrap();

@@ -91,6 +91,7 @@ impl Job {
     pub fn data_spec(&self) -> crate::spec::DataSpec {
         let mut data = self.spec().data.clone();
         if let Some(text) = &mut data.text {
+            // Before version 13, truncation may drop the whole prompt to keep a long answer.
             text.prefers_answer = self.manifest.version < Version::THIRTEEN.number();
         }
         data

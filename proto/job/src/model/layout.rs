@@ -149,7 +149,8 @@ impl TensorSpec {
             for word in self.block(seed, block).chunks_exact(2).take(12) {
                 sum += u32::from(u16::from_le_bytes([word[0], word[1]]));
             }
-            // Each integer represents the midpoint of its subinterval of [0, 1), so the sum of twelve has mean 6.
+            // Each integer k represents the uniform number `(k + 0.5) / 65536`, so the first 6.0 is twelve times 0.5.
+            // The second 6.0 is the mean of the sum of twelve such numbers.
             let normal = (f64::from(sum) + 6.0) / 65_536.0 - 6.0;
             out.push((normal * deviation) as f32);
         }
@@ -199,11 +200,11 @@ mod tests {
             (mean(|v| v), mean(|v| v * v))
         };
         let near = |found: f64, wanted: f64, tolerance: f64| (found - wanted).abs() <= tolerance;
-        let (mean, square) = moments(parts[0]);
-        assert!(near(mean, 0.0, 0.006) && near(square, 0.25 * 0.25 / 3.0, 0.001));
+        let (mean, mean_square) = moments(parts[0]);
+        assert!(near(mean, 0.0, 0.006) && near(mean_square, 0.25 * 0.25 / 3.0, 0.001));
         assert!(parts[0].iter().all(|v| v.abs() <= 0.25));
-        let (mean, square) = moments(parts[1]);
-        assert!(near(mean, 0.0, 0.08) && near(square, 4.0, 0.25), "{mean} {square}");
+        let (mean, mean_square) = moments(parts[1]);
+        assert!(near(mean, 0.0, 0.08) && near(mean_square, 4.0, 0.25), "{mean} {mean_square}");
         // About 4.5 % of a normal distribution lies beyond two standard deviations.
         let tail_fraction = parts[1].iter().filter(|v| v.abs() > 4.0).count() as f64 / 9900.0;
         assert!(near(tail_fraction, 0.0455, 0.01), "{tail_fraction}");

@@ -65,7 +65,7 @@ impl ServerRule {
     }
 
     /// Updates one coordinate's parameter `p`, first moment `m` and second moment `v` with gradient `g`.
-    pub(crate) fn step(&self, rate: f32, g: f32, p: &mut f32, m: &mut f32, v: &mut f32) {
+    pub(crate) fn step(&self, learning_rate: f32, g: f32, p: &mut f32, m: &mut f32, v: &mut f32) {
         let square = g * g;
         *m = self.beta1 * *m + (1.0 - self.beta1) * g;
         *v = match self.rule {
@@ -83,7 +83,7 @@ impl ServerRule {
             }
         };
         // Rounding may make `v` slightly negative.
-        *p -= rate * *m / (v.max(0.0).sqrt() + self.tau);
+        *p -= learning_rate * *m / (v.max(0.0).sqrt() + self.tau);
     }
 }
 

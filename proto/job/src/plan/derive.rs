@@ -73,6 +73,7 @@ impl Plan {
         }
         let total: u64 = declared.iter().sum();
         let training_share = 1.0 - spec.evaluation.map_or(0.0, |e| e.holdout);
+        // A fairness repair subsamples the records, and is expected to keep this fraction of them.
         let repair_share = spec.repair.as_ref().map_or(1.0, |repair| repair.share);
         let batch = match spec.training.local {
             Some(_) => f64::from(thresholds.n),
@@ -80,10 +81,11 @@ impl Plan {
         };
         // Each attempt advances a node's key chains by one step, and a key epoch allows only `MAX_STEPS_AHEAD` steps.
         let schedule = Schedule::from_spec(spec, is_continuation);
-        let others = u64::from(schedule.queries.max(1))
+        // `schedule.checks` is the number of fairness rounds.
+        let non_training_rounds = u64::from(schedule.queries.max(1))
             + u64::from(schedule.evaluations.max(1))
             + u64::from(schedule.checks);
-        let rounds = u64::from(spec.training.rounds) + others;
+        let rounds = u64::from(spec.training.rounds) + non_training_rounds;
         let max_attempts = max_attempts(spec, version, rounds);
         let steps = rounds * u64::from(max_attempts);
         if steps > MAX_STEPS_AHEAD {
@@ -170,8 +172,8 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
     let n = u16::try_from(n).map_err(|_| PlanError::Size("too many agencies".into()))?;
     let spec: &SecureAggregationSpec = &job.secure_aggregation;
     // A corrupt fraction of 1/n assumes one colluding agency.
-    let minimum = if version.expects_a_colluder() { 1.0 / f64::from(n.max(1)) } else { 0.0 };
-    let corrupt = spec.corrupt_fraction.max(minimum);
+    let min_corrupt_fraction = if version.expects_a_colluder() { 1.0 / f64::from(n.max(1)) } else { 0.0 };
+    let corrupt = spec.corrupt_fraction.max(min_corrupt_fraction);
     let needs_all = match job.privacy.mode {
         // An analysis combines the sums of its rounds, so they must all be over the same records.
         _ if job.analysis().is_some() => true,
@@ -182,11 +184,11 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
         PrivacyMode::None => version.repeats_exact_rounds(),
         _ => false,
     };
-    let (dropout_share, minimum) =
+    let (dropout_share, min_survivors) =
         if needs_all { (0.0, n) } else { (spec.dropout_fraction, spec.min_survivors) };
     // Only simulations without masking may exceed `MAX_ROSTER` agencies: see `Manifest::validate`.
     let solve = if n > MAX_ROSTER { Thresholds::unmasked } else { Thresholds::solve };
-    Ok(solve(n, corrupt, dropout_share, minimum)?)
+    Ok(solve(n, corrupt, dropout_share, min_survivors)?)
 }
 
 /// Returns the maximum attempts per round. Without noise, attempts cost no privacy budget and any dropout aborts the

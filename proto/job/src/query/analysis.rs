@@ -18,7 +18,8 @@ impl QuerySpec {
         self.analysis.is_some() && self.noise_multiplier == 0.0
     }
 
-    /// Returns the analysis with its public context at these agencies, or `None` for an SQL query.
+    /// Returns the analysis with its public context (column bounds and categories, the given agencies, and privacy
+    /// settings), or `None` for an SQL query.
     pub fn analysis_at(&self, agencies: &[String]) -> Option<(&Analysis, Context)> {
         let analysis = self.analysis.as_ref()?;
         let variable = |name: String| {
@@ -40,7 +41,8 @@ impl QuerySpec {
         Some((analysis, context))
     }
 
-    /// Checks the analysis for these agencies and returns its size, or `None` for an SQL query.
+    /// Checks the analysis for these agencies and returns its number of rounds and of sums per round, or `None` for an
+    /// SQL query.
     ///
     /// # Errors
     /// If its settings are invalid or it is too large.

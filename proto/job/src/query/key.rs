@@ -119,6 +119,7 @@ impl Key {
                     ((min / width).floor()..=(max / width).floor()).contains(&band)
                 };
                 if bounds.is_none_or(is_within) {
+                    // Adding 0.0 normalises negative zero.
                     Label::Number(band * times + 0.0)
                 } else {
                     Label::Others

@@ -1,5 +1,5 @@
-//! Finds which tables of sums one row can reach at once, by branch and bound over their conditions. A row *reaches* a
-//! table if it satisfies the table's condition.
+//! Bounds a query's sensitivity by finding which of its tables of sums one row can reach at once, using branch and
+//! bound over their conditions. A row *reaches* a table if it satisfies the table's condition.
 //!
 //! The search fixes one column at a time to a class of values (`partial_evaluation.rs`) and treats the remaining
 //! columns as unconstrained. Every step therefore gives an upper bound, and the result is exact if [`SEARCH_BUDGET`]
@@ -18,8 +18,8 @@ use super::partial_evaluation::{Columns, Condition};
 /// hundredths of a second.
 const SEARCH_BUDGET: usize = 1 << 22;
 
-/// Returns the largest total weight of the tables that one row can reach. Each table is given as its condition and
-/// weight, and the row must also satisfy `common`.
+/// Returns the largest total weight of the tables that one row can reach. Each table is given as its condition and its
+/// weight, which is the maximum squared norm of one row's contribution to it. The row must also satisfy `common`.
 pub(super) fn max_weight(common: Option<&Filter>, tables: &[(Option<&Filter>, u64)]) -> u64 {
     max_weight_within(SEARCH_BUDGET, common, tables)
 }
@@ -65,6 +65,7 @@ struct Search {
     value_classes: Vec<Vec<usize>>,
     /// Total number of conditions, which is the search budget that one call of `bound` uses.
     size: usize,
+    /// The value class of each column, or `None` if the column is not fixed yet.
     row: Vec<Option<usize>>,
     remaining_budget: usize,
     /// The largest total weight found so far.
@@ -142,7 +143,7 @@ mod tests {
     use super::super::{Comparison, SqlBool};
     use super::*;
 
-    /// A row's cells in columns of texts and of numbers; `None` is missing.
+    /// A row's cells in the text columns `port1` and `port2` and the numeric columns `x1` and `x2`; `None` is missing.
     type Row = ([Option<&'static str>; 2], [Option<f64>; 2]);
 
     const TEXT_VALUES: [&str; 3] = ["a", "b", "c"];

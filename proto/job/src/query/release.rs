@@ -28,6 +28,7 @@ impl QuerySpec {
             noise: NoiseScope::Distributed,
             count_noise: None,
             compact: None,
+            // Exact encoding means that privacy units contribute integers. Noise is still added.
             exact: true,
             apart: false,
             fallback_survivors: None,
@@ -50,6 +51,8 @@ mod tests {
         let derive =
             |spec: &QuerySpec| Release::derive(&spec.release(&thresholds, 20_000, Version::NEWEST));
         let release = derive(&spec).unwrap();
+        // `COUNT(*), AVG(x)` needs three sums: the row count, the count of missing x, and the sum of x. A row changes
+        // the first and one of the other two by at most 1 each, so the sensitivity is sqrt(2), rounded up.
         assert_eq!(release.parameters.dimension, 3);
         let norm = spec.norm(Version::NEWEST);
         assert!(norm > 2.0_f64.sqrt() && norm < 1.415);

@@ -141,6 +141,7 @@ mod tests {
             Tally { rows: true, bands: Some(bands), ..Tally::default() },
         ];
         let layout = spec.layout().unwrap();
+        // The histogram has 10 bands and one for missing values. The 4 groups are `a`, `b`, other and missing.
         let expected_tables = [(0, 1, 3), (3, 11, 1)].map(|(at, bands, measures)| TableLayout {
             offset: at,
             bands,

@@ -18,7 +18,8 @@ pub(crate) fn selection(columns: Vec<Output>) -> Selection {
     Selection { columns, having: None, order: Vec::new(), limit: None, offset: 0 }
 }
 
-/// `SELECT COUNT(*) AS n, AVG(x) AS mean`, x from 0 to 10, and a column y from -1 to 1.
+/// Returns the query `SELECT COUNT(*) AS n, AVG(x) AS mean`. It declares the column `x` with bounds 0 and 10, and the
+/// unused column `y` with bounds -1 and 1.
 pub(crate) fn spec() -> QuerySpec {
     let columns = BTreeMap::from([
         ("x".to_owned(), Column::Number { min: 0.0, max: 10.0 }),
@@ -135,6 +136,7 @@ fn validation_reports_all_errors_together() {
             }),
         ),
         ("finite width", problems(&|spec| spec.groups = vec![bands(0.0)])),
+        // Four grouping keys with 40 bands each give too many groups.
         ("more than", problems(&|spec| spec.groups = vec![bands(1.0); 4])),
         ("must include a row count", problems(&|spec| spec.tables[0].rows = false)),
         (
@@ -158,6 +160,7 @@ fn validation_reports_all_errors_together() {
         (
             "duplicate column name",
             problems(&|spec| {
+                // `n_low` is already the name of the lower confidence limit of the column `n`.
                 spec.answer.columns.push(output("n_low", Formula::Rows { table: 0 }));
             }),
         ),

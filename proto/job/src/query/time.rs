@@ -207,7 +207,7 @@ impl TimeField {
             Self::Year => year,
             Self::Quarter => (month + 2) / 3,
             Self::Month => month,
-            // A week belongs to the year that has its Thursday.
+            // A week belongs to the year that contains the week's Thursday.
             Self::Week => {
                 let thursday = moment.days + 4 - moment.weekday();
                 (day_of_year(thursday, CivilDate::from_days(thursday).year) + 6) / 7

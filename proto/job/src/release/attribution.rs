@@ -22,12 +22,14 @@ impl OperationKind for Attribution {
         // encoding, and the clip norm is 1.
         let per_agency =
             ReleaseParameters { apart: true, ..job.wide_parameters(dimension, 1.0, noise) };
+        // `PRIMARY_WEIGHT` is the most that one record adds to a coordinate.
         let plan =
             job.plan_measurement(Operation::Attribution, per_agency, attempts, PRIMARY_WEIGHT);
         Some(plan.map(|plan| OperationPlan { holdout: holdout(job), ..plan }))
     }
 
     fn state_access(&self, _: &Plan) -> StateAccess {
+        // The outline is the state without its model-sized vectors.
         StateAccess::Outline
     }
 

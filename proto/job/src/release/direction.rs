@@ -13,7 +13,8 @@ use crate::plan::Plan;
 pub(super) struct Direction;
 
 impl OperationKind for Direction {
-    /// All privacy units take part, including held-out ones.
+    /// All privacy units take part, including held-out ones. The clip norm is 1, and `PRIMARY_WEIGHT` is the most that
+    /// a record adds to one coordinate.
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let noise = job.spec.fairness.as_ref()?.noise_multiplier * ATTRIBUTION_NOISE_FACTOR;
         let (dimension, attempts) = (Sum::coordinates(job.spec)?, u32::from(job.max_attempts));
@@ -26,6 +27,7 @@ impl OperationKind for Direction {
     }
 
     fn state_access(&self, _: &Plan) -> StateAccess {
+        // The outline is the state without its model-sized vectors.
         StateAccess::Outline
     }
 

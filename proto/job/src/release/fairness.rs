@@ -1,5 +1,6 @@
 //! The fairness operation, which counts held-out records by group, label and prediction. Its verdict determines whether
-//! the direction and attribution rounds follow.
+//! the direction and attribution rounds follow, which together estimate each agency's influence on the gap between
+//! groups.
 
 use super::outline::{PlanInputs, PlanResult};
 use super::{Operation, OperationKind, Round, StateAccess};
@@ -42,7 +43,7 @@ pub(super) fn store_sum(round: &Round<'_>, next: &mut ModelState) {
     next.kept_sums.get_or_insert_default().push(round.sum.to_vec());
 }
 
-/// Builds the job's fairness gate, if it has one.
+/// Builds the job's fairness gate, if it has one. `n` is the number of agencies assumed to add noise.
 pub(crate) fn gate(spec: &JobSpec, planned: &[OperationPlan], n: u16) -> Option<Gate> {
     let settings = spec.fairness.as_ref()?;
     let round = planned.iter().find(|planned| planned.operation == Operation::Fairness)?;

@@ -36,7 +36,7 @@ trait OperationKind {
     fn state_access(&self, plan: &Plan) -> StateAccess;
 }
 
-/// How a round accesses the state's model-sized vectors.
+/// How a round accesses the state's model-sized vectors, such as the parameters and the optimiser's state.
 pub(crate) enum StateAccess {
     /// Access to only the outline, which is the state without these vectors. As an exception, an evaluation may copy
     /// the current parameters as those of the best model so far.

@@ -82,9 +82,9 @@ impl OperationPlan {
         let below_noise =
             Normalisation::features_below_noise(&values, self.statistics_noise(survivors));
         // The label follows the features and gets its own warning.
-        let (total, label_cells) =
+        let (total, standardised_label_count) =
             (spec.data.numeric_count(), spec.data.label.standardised().count());
-        let features = total.saturating_sub(label_cells);
+        let features = total.saturating_sub(standardised_label_count);
         let columns: Vec<&str> = spec.data.standardised().take(features).collect();
         let names = |by_noise: bool| {
             let affected =
@@ -98,14 +98,14 @@ impl OperationPlan {
             Unit::Person => "people",
             Unit::Silo => "agencies",
         };
-        let noisy = names(true).map(|names| {
+        let noise_warning = names(true).map(|names| {
             format!(
                 "noise dominates the estimated variance of {names}, so standardisation may scale these columns down \
                  too much: use more {units}, narrower bounds or a lower privacy.statistics_noise_multiplier, or set \
                  scaling = \"unit\" to scale by the bounds alone"
             )
         });
-        let narrow = names(false).map(|names| {
+        let wide_bounds_warning = names(false).map(|names| {
             format!(
                 "the values of {names} lie so close together within their bounds that their variance cannot be \
                  measured, so standardisation may scale these columns down too much: narrow the bounds, or leave out \
@@ -119,7 +119,7 @@ impl OperationPlan {
                 spec.data.label.column
             )
         });
-        noisy.into_iter().chain(narrow).chain(label).collect()
+        noise_warning.into_iter().chain(wide_bounds_warning).chain(label).collect()
     }
 }
 

@@ -51,6 +51,7 @@ impl OperationKind for Training {
                 learning_rate: spec.training.learning_rate_at(training_round),
                 records: plan.batch,
                 noise: operation.noise_in_units(survivors),
+                // Each survivor's stochastic rounding has a standard deviation of at most half an integer unit.
                 rounding: 0.5 * (survivors as f64).sqrt() / scale,
             };
             grower.add_trees(&mut next.parameters, &sums, &step);
@@ -73,6 +74,7 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
     let base_parameters = job.adapt_to_cohort(base_parameters);
     let mut parameters = ReleaseParameters {
         sampling_rate: privacy.sampling_rate,
+        // The default standard deviation of the count's noise is a twentieth of the expected batch size.
         count_noise: privacy.adaptive_clip.map(|rule| rule.count_noise.unwrap_or(job.batch / 20.0)),
         compact: privacy.compact,
         // `room` is the magnitude that one coordinate must hold without clamping. In a round that calibrates the

@@ -49,6 +49,8 @@ pub(super) fn fill(spec: &mut JobSpec, given: &ExplicitKeys<'_>) {
         let defaults = DefaultSettings { clip_norm, sampling_rate, ..DefaultSettings::PLACEHOLDER };
         return given.omitted_settings(&spec.model).fill_privacy(privacy, &defaults);
     }
+    // `open` marks the omitted settings whose defaults depend on the record counts. These settings get provisional
+    // values here, and their final values in `JobSpec::resolve_defaults`.
     spec.open = OmittedSettings::from_job(spec, |section, key| given.lacks(section, key));
     spec.fill_open(PLACEHOLDER_RECORDS.saturating_mul(agencies as u64));
 }

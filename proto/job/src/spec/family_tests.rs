@@ -30,7 +30,7 @@ fn defaults_are_not_written() {
     assert_eq!(job.model.parameters(job.data.input_width(), job.data.output_width()), Some(15));
 }
 
-/// A job of each family, one of its settings, and a misspelling of it.
+/// Jobs of six families, each with one of its model settings and a misspelling of that setting.
 const MISSPELLINGS: [(&str, &str, &str); 6] = [
     (crate::plan::tests::JOB, "hidden", "hiden"),
     (DECODER_JOB, "layers", "layer"),
@@ -80,11 +80,11 @@ fn unknown_family_error_lists_all_families() {
 fn libtorch_and_cuda_family_lists_match_the_trainers() {
     for (text, ..) in MISSPELLINGS {
         let model = JobSpec::from_toml(text).unwrap().model;
-        let (word, trained_by) = (model.policy_name(), model.family().trained_by());
-        let needed = trained_by == TrainedBy::Libtorch;
-        assert_eq!(LIBTORCH_FAMILIES.contains(&word), needed, "{model:?}");
-        let with_device = matches!(trained_by, TrainedBy::Images(_) | TrainedBy::Texts(_));
-        assert_eq!(CUDA_FAMILIES.contains(&word), with_device, "{model:?}");
+        let (policy_name, trained_by) = (model.policy_name(), model.family().trained_by());
+        let always_uses_libtorch = trained_by == TrainedBy::Libtorch;
+        assert_eq!(LIBTORCH_FAMILIES.contains(&policy_name), always_uses_libtorch, "{model:?}");
+        let uses_libtorch_on_cuda = matches!(trained_by, TrainedBy::Images(_) | TrainedBy::Texts(_));
+        assert_eq!(CUDA_FAMILIES.contains(&policy_name), uses_libtorch_on_cuda, "{model:?}");
     }
 }
 
@@ -210,14 +210,14 @@ fn encoder_without_a_label_needs_valid_masking_settings() {
     assert_message("masking = 0.15", &base, "model.lora: is missing");
     let lora = "[model.lora]\nrank = 2\nalpha = 4.0\ntargets = [\"query\"]\n\n[training]";
     assert_message("[training]", lora, "model.base: is missing: adapters need a base model");
-    let both = MASKED_ENCODER_JOB.replace("[training]", lora);
+    let with_masking_and_lora = MASKED_ENCODER_JOB.replace("[training]", lora);
     assert_error_for(
-        &both,
+        &with_masking_and_lora,
         "masking = 0.15",
         &base,
         "model.masking: adapters on a base model are trained on labels",
     );
-    let adapters = both.replace("masked = true", "").replace("masking = 0.15", base_only(&base));
+    let adapters = with_masking_and_lora.replace("masked = true", "").replace("masking = 0.15", base_only(&base));
     let error = JobSpec::from_toml(&adapters).unwrap_err().to_string();
     assert!(
         error.contains("data.label: is missing: adapters are trained on labelled texts"),
@@ -260,6 +260,7 @@ fn labelled_encoders_and_tokenizer_files_are_validated() {
     let lora = "[model.lora]\nrank = 2\nalpha = 4.0\ntargets = [\"query\"]\n\n[training]";
     let adapted = labelled.replace("positions = 32", &base).replace("[training]", lora);
     let job = JobSpec::from_toml(&adapted).unwrap();
+    // The rank-2 adapter has 32 inputs and 32 outputs. The head has 32 weights and a bias for each of two classes.
     assert_eq!(job.model.parameters(32, 2), Some(2 * 64 + 2 * 33));
     assert_error_for(
         DECODER_JOB,
@@ -268,9 +269,9 @@ fn labelled_encoders_and_tokenizer_files_are_validated() {
         "does not support masked tokens",
     );
     let file = format!("kind = \"file\"\nsha256 = \"{}\"\nvocabulary = 500", "0".repeat(64));
-    let (from, _) = DECODER_JOB.split_once("characters = ").unwrap();
-    let listed = DECODER_JOB[from.len()..].lines().next().unwrap();
+    let (before_characters, _) = DECODER_JOB.split_once("characters = ").unwrap();
+    let characters_line = DECODER_JOB[before_characters.len()..].lines().next().unwrap();
     let with_tokenizer_file =
-        DECODER_JOB.replace("kind = \"characters\"", &file).replace(listed, "");
+        DECODER_JOB.replace("kind = \"characters\"", &file).replace(characters_line, "");
     assert_eq!(JobSpec::from_toml(&with_tokenizer_file).unwrap().data.output_width(), 500);
 }

@@ -59,6 +59,7 @@ mod tests {
             spec.data.groups.push(GroupSpec { column: "Who".into(), values, edges });
         });
         spec.data.person_column = Some("wh1".into());
+        // This block reads the columns `WH0` and `WH1`.
         let block = FeatureSpec::Block { prefix: "WH".into(), count: 2, min: 0.0, max: 1.0 };
         spec.data.features.push(block);
         let error = check(&spec).unwrap_err().to_string();
@@ -70,6 +71,7 @@ mod tests {
     #[test]
     fn older_job_that_reads_the_person_column_still_loads() {
         let text = JOB.replace("mode = \"record\"", "mode = \"person\"");
+        // The sample job has a feature `x`, which is the same column as `X`.
         let text = text.replace("[data]\n", "[data]\nperson_column = \"X\"\n");
         let older = manifest(&text);
         assert!(older.spec.check_person_column(str::to_lowercase).is_err());

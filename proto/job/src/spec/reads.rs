@@ -26,7 +26,7 @@ impl<'a> ColumnRead<'a> {
         Self { name, count: None, is_person_id: false }
     }
 
-    /// Matches the prefix followed by any number.
+    /// Creates an unbounded block, which matches the prefix followed by any number.
     pub(crate) fn numbered(prefix: &'a str) -> Self {
         Self { count: Some(u32::MAX), ..Self::one(prefix) }
     }
@@ -169,7 +169,7 @@ impl FeatureSpec {
 
 fn query_columns(query: &QuerySpec) -> Vec<ColumnRead<'_>> {
     let QuerySpec {
-        // `QuerySpec::sources` covers `columns`; the other fields only refer to them.
+        // `QuerySpec::sources` covers `columns`; the other fields, except `person`, only refer to those columns.
         columns: _,
         filter: _,
         groups: _,

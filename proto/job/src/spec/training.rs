@@ -138,12 +138,12 @@ impl TrainingSpec {
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         let mut errors = ErrorCollector::default();
-        let rounds = (1..=100_000).contains(&self.rounds);
-        errors.require(rounds, "training.rounds", "must be between 1 and 100,000");
+        let is_round_count_valid = (1..=100_000).contains(&self.rounds);
+        errors.require(is_round_count_valid, "training.rounds", "must be between 1 and 100,000");
         let text = "must be finite and positive";
         errors.require(is_valid_learning_rate(self.learning_rate), "training.learning_rate", text);
-        let last = self.final_learning_rate.is_none_or(is_valid_learning_rate);
-        errors.require(last, "training.final_learning_rate", text);
+        let is_final_rate_valid = self.final_learning_rate.is_none_or(is_valid_learning_rate);
+        errors.require(is_final_rate_valid, "training.final_learning_rate", text);
         let momentum = (0.0..1.0).contains(&self.momentum);
         errors.require(momentum, "training.momentum", "must be in [0, 1)");
         if let Some(rule) = &self.server {

@@ -136,9 +136,8 @@ mod tests {
     #[test]
     fn version_12_features_are_rejected_in_older_manifests() {
         let plain = JobSpec::from_toml(JOB).unwrap();
-        let known =
-            |spec: &JobSpec, known| Version::known_for(spec, &[1000; 5], false, known).number();
-        assert_eq!([11, 12].map(|version| known(&plain, version)), [11; 2]);
+        let chosen_version = |spec: &JobSpec, newest_supported| Version::known_for(spec, &[1000; 5], false, newest_supported).number();
+        assert_eq!([11, 12].map(|version| chosen_version(&plain, version)), [11; 2]);
         let positive = "positive = \"1\", negative = \"0\"";
         assert!(JOB.contains(positive));
         for (label, message) in [
@@ -148,7 +147,7 @@ mod tests {
         ] {
             let job = crate::plan::tests::job(&JOB.replace(positive, label));
             let spec = job.spec();
-            assert_eq!([11, 12].map(|version| known(spec, version)), [12; 2], "{label}");
+            assert_eq!([11, 12].map(|version| chosen_version(spec, version)), [12; 2], "{label}");
             assert_eq!(Version::minimum_for(spec), Version::TWELVE, "{label}");
             assert!(Version::outdated_message(spec).starts_with("the installed version cannot"));
             let older = crate::Manifest { version: 11, ..job.manifest().clone() };

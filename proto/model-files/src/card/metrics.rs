@@ -57,7 +57,8 @@ pub struct Figure {
     pub method: String,
 }
 
-/// Returns the metrics of the released parameters, or of the latest evaluation if none measured them.
+/// Returns the metrics of the released parameters, or those of the latest evaluation if no evaluation measured the
+/// released parameters.
 pub(super) fn quality(
     (job, state): (&Job, &ModelState),
     choice: &ModelSelection,
@@ -162,7 +163,8 @@ pub(super) fn quality(
                 metric => figures.iter().find(|figure| figure.name == metric.name()),
             };
             let Figure { name, interval, .. } = selection_metric?;
-            // The half-width is 1.96 standard deviations. Use the wider side, because the other may be clamped.
+            // The half-width is 1.96 standard deviations. Use the wider side, because the other side may be clamped to
+            // the metric's range.
             let half_width = (interval.high - interval.value).max(interval.value - interval.low);
             Some((name.clone(), optimism(half_width / 1.96, choice.planned_evaluations)))
         });

@@ -152,7 +152,8 @@ pub struct Privacy {
     /// Releases reserved for fairness comparisons; omitted if zero.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub comparisons: u32,
-    /// A caveat on epsilon, present if the job's bounds and categories were read from a table.
+    /// A caveat on epsilon, present if the job's bounds and categories were read from a table, because epsilon does not
+    /// cover what they reveal about that table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_covered: Option<String>,
 }
@@ -247,7 +248,7 @@ impl ModelCard {
         })
     }
 
-    /// Returns the wording of the card and of the documents that are generated from it.
+    /// Returns the wording version (standard or legacy) of the card and of the documents that are generated from it.
     pub(crate) fn wording(&self) -> Wording {
         if self.format == legacy::CARD_FORMAT { Wording::Legacy } else { Wording::Standard }
     }

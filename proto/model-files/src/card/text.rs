@@ -65,7 +65,8 @@ impl ModelCard {
         let author_section = |title: &str, text: &Option<String>| {
             Section::new(title).paragraph(text.as_deref().unwrap_or(unspecified))
         };
-        // Shown if the card has no usable evaluation of the model. The wording is fixed.
+        // Shown if the card has no usable evaluation of the model. Verification compares stored cards with this text,
+        // so it must not change.
         let unmeasured = wording.pick(
             "Not measured on the agencies' records, or the result was indistinguishable from \
              noise.",
@@ -221,11 +222,13 @@ impl ModelCard {
     /// explained deviance for counts.
     fn evaluation_columns(&self, wording: Wording) -> (Vec<&'static str>, CellFormatter) {
         let mut measured = self.evaluations.iter().filter_map(|point| point.measured.as_ref());
+        // A model with a `target` instead of a label is trained on the mean squared error, which `log_loss` then holds.
         if self.model.target.is_some() {
             return (vec!["records", SQUARED_ERROR], |m| {
                 Some(vec![format_with_margin(&m.log_loss)])
             });
         }
+        // `misses` holds the regression metrics of a numeric or count label.
         if measured.any(|m| m.misses.is_some()) {
             return (vec!["records", "share explained", ABSOLUTE_ERROR_HEADING], |m| {
                 Some(vec![

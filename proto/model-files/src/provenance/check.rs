@@ -1,4 +1,5 @@
-//! Checks that every file of a release matches its signature and that all files describe the same job.
+//! Checks that every file of a signed model release matches the release's signature and that all files describe the
+//! same job.
 //!
 //! Signatures are verified with the public key in the release's own [`KEY`] file. The key's owner and the truth of the
 //! lineage are not checked here.
@@ -164,6 +165,7 @@ impl ReleaseChecker<'_> {
                 "has a format that this software does not support",
             );
             self.require(!job.is_question, LINEAGE, "belongs to a query, which has no model");
+            // `together` is set only on an entry that merges all datasets to avoid naming their agencies.
             let names_agencies = job.datasets.iter().any(|used| used.together.is_none());
             let problem = "names agencies, although their job does not permit that";
             self.require(!(job.hides_agencies && names_agencies), LINEAGE, problem);

@@ -1,5 +1,5 @@
 //! The in-toto statement of how a model was built, and the DSSE envelope that signs such statements. The subject is the
-//! model file; the materials are the datasets.
+//! model file; the materials are the datasets and the models of the earlier jobs from which training continued.
 //!
 //! The predicate is SLSA provenance, which supply-chain tools read.
 
@@ -45,13 +45,13 @@ pub(super) fn statement(lineage: &Lineage, model_sha256: &str, released_at: &str
             facts.map(|(name, text)| (name.to_owned(), text.into())).collect();
         json!({"name": used.name(), "uri": used.address(job), "annotations": facts})
     };
-    let earlier = |job: &Lineage| {
+    let earlier_model = |job: &Lineage| {
         let (name, uri) =
             (format!("model of job {}", job.job), format!("tributary:job/{}", job.job_hash));
         json!({"name": name, "uri": uri})
     };
     let materials = lineage.datasets_in_model().map(dataset);
-    let materials: Vec<Value> = materials.chain(lineage.jobs().skip(1).map(earlier)).collect();
+    let materials: Vec<Value> = materials.chain(lineage.jobs().skip(1).map(earlier_model)).collect();
     json!({
         "_type": "https://in-toto.io/Statement/v1",
         "subject": [{"name": MODEL, "digest": {"sha256": model_sha256}}],

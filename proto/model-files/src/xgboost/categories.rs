@@ -94,6 +94,7 @@ mod tests {
         assert_eq!(aliased(&["a", "b"]).unwrap().len(), 2);
         let counties = aliased(&["Bernalillo", "Doña Ana", "Otero"]).unwrap();
         assert_eq!(counties[3..], [("Doña An".into(), 1), ("aOter".into(), 2)]);
+        // `é` takes two bytes, so `B` would be misread as `A`, which is another value.
         assert_eq!(aliased(&["é", "A", "B"]), None);
     }
 }

@@ -1,4 +1,4 @@
-//! The columns of a model as XGBoost sees them: names that it accepts, and numbers in 32 bits.
+//! Converts a model's columns for export to XGBoost, which restricts feature names and stores values as 32-bit floats.
 
 use std::collections::HashSet;
 
@@ -119,6 +119,7 @@ fn thresholds(scale: Scale, offset: f64, inputs: Inputs) -> Vec<f32> {
     let mut previous = f32::MIN;
     for edge in edges() {
         let rounded = *edge as f32;
+        // The smallest f32 model input (a value after scaling) that is not below the bin edge.
         let input = if f64::from(rounded) < *edge { rounded.next_up() } else { rounded };
         let nearest = (scale.exact_min_value_for(input) - offset) as f32;
         // Table values on both sides of the bin edge may round to the f32 `nearest`. Of these, the one with the fewest

@@ -43,7 +43,7 @@ struct Node {
     cover: f64,
     /// The index of the left child; the right child has the next index. `None` in a leaf.
     left: Option<usize>,
-    /// In a leaf, its number in the oblivious tree.
+    /// For a leaf node, the index of the corresponding leaf of the oblivious tree.
     leaf: usize,
     test: SplitCondition,
 }
@@ -53,7 +53,8 @@ struct Node {
 struct SplitCondition {
     column: usize,
     threshold: f32,
-    /// For a categorical split, the range of the tree's code list that goes right. All nodes of a level share it.
+    /// For a categorical split, the range of the tree's code list that goes right. All nodes of a level share this
+    /// range.
     codes: Range<usize>,
     missing_goes_left: bool,
 }
@@ -149,6 +150,7 @@ impl Level {
             (SplitCondition { column, ..SplitCondition::default() }, false);
         if let Some(number) = &context.columns[column].number {
             if number.missing_is_zero {
+                // A missing value takes the same branch as the number 0. The category count 0 denotes a numeric column.
                 split.right[missing] = split.right[bin(0, 0.0)];
             }
             let first = split.right[..missing].iter().position(|right| *right);

@@ -1,4 +1,4 @@
-//! The communication graph of an epoch. Neighbours in it share keys, masks and secret shares.
+//! The communication graph of a key epoch. Neighbours in it share keys, masks and secret shares.
 //!
 //! Up to 128 nodes the graph is complete. Above that, the nodes are in a ring in random order and each has k
 //! neighbours, the k/2 nearest nodes on either side. This is the Harary graph of Bell, Bonawitz, Gascon, Lepoint,
@@ -22,6 +22,7 @@ use crate::params::Thresholds;
 /// The communication graph of an epoch, which determines the pairs of nodes that share keys, masks and secret shares.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Graph {
+    /// The number of nodes in the roster.
     n: u16,
     shape: Topology,
 }
@@ -149,12 +150,12 @@ impl Graph {
             Topology::Ring { half, places, .. } => {
                 let place = |node: NodeIndex| places.get(node.position()).copied();
                 let (from, to) = (place(dealer)?, place(holder)?);
-                let after = if to >= from { to - from } else { to + (self.n - from) };
-                let before = self.n - after;
-                if (1..=*half).contains(&after) {
-                    half + after
-                } else if (1..=*half).contains(&before) {
-                    half + 1 - before
+                let steps_after_dealer = if to >= from { to - from } else { to + (self.n - from) };
+                let steps_before_dealer = self.n - steps_after_dealer;
+                if (1..=*half).contains(&steps_after_dealer) {
+                    half + steps_after_dealer
+                } else if (1..=*half).contains(&steps_before_dealer) {
+                    half + 1 - steps_before_dealer
                 } else {
                     return None;
                 }

@@ -1,6 +1,6 @@
-//! Tests of the communication graph. The ring order, which is seeded by the joint *coin*, must be uniform and match an
-//! independent implementation. An exhaustive search checks that no disconnected component of honest nodes can be
-//! unmasked.
+//! Tests of the communication graph. The ring order, which is seeded by the *coin* (a random value that the nodes
+//! generate jointly), must be uniform and match an independent implementation. An exhaustive search checks that no
+//! disconnected component of honest nodes can be unmasked.
 
 use proptest::prelude::*;
 
@@ -35,6 +35,8 @@ fn ring_order_matches_an_independent_implementation() {
     assert_eq!(large[1995..], [1827, 1867, 1418, 449, 958]);
 }
 
+/// A slot numbers a holder among the holders of a dealer's shares. With degree 4, the two nodes before the dealer on
+/// the ring have slots 1 and 2, and the two nodes after the dealer have slots 3 and 4.
 #[test]
 fn slots_count_along_the_ring() {
     let graph = sparse(130, 4, Digest::ZERO);
@@ -166,7 +168,8 @@ fn no_disconnected_component_can_be_unmasked() {
         let (components, unmaskable) = count_unmaskable_components(&graph, half, 1);
         assert!(components > 100, "{components} components");
         assert_eq!(unmaskable, 0, "n={n}, k={}, of {components} components", 2 * half);
-        // Negative control: the property fails if the threshold is lowered by one.
+        // Negative control, checked only for 11 nodes and degree 4: the property fails if the threshold is lowered by
+        // one.
         assert!(n < 11 || half > 2 || count_unmaskable_components(&graph, half, 0).1 > 0, "n={n}");
     }
 }

@@ -73,6 +73,7 @@ mod tests {
                 doubled ^ if b >> bit & 1 == 1 { a } else { 0 }
             })
         };
+        // In GF(2^8), the inverse of a byte is its 254th power.
         let inverse = (0..254).fold(1, |power, _| gf_multiply(power, byte));
         (0..5).fold(0x63, |sum, iteration| sum ^ inverse.rotate_left(iteration))
     }

@@ -73,7 +73,8 @@ impl Stream {
     fn apply_unaligned<L: Lane, const MINUS: bool>(&self, first: u128, bytes: &mut [u8]) {
         let group_bytes = size_of::<Group>() as u128;
         let start = first * L::BYTES as u128;
-        // `first` is below 2^65, so the group index is below 2^58 and fits into a u64.
+        // `first` is below 2^65, a lane has at most 4 bytes and a group has 512, so the group index is below 2^58 and
+        // fits into a u64.
         let (mut group_index, offset) =
             ((start / group_bytes) as u64, (start % group_bytes) as usize);
         let mut rest = bytes;

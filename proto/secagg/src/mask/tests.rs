@@ -95,6 +95,7 @@ fn mask_stream_matches_openssl_vectors() {
             FIRST_BLOCKS,
             "{kernel}"
         );
+        // Reset the lanes to zero, then mask from AES block 2^32 - 1. A block holds eight `u16` lanes.
         apply_with(kernel, &key, Sign::Minus, 0, &mut narrow);
         apply_with(kernel, &key, Sign::Plus, 0xffff_ffff * 8, &mut narrow);
         assert_eq!(
@@ -142,7 +143,8 @@ fn kernels_agree<L: Lane>(from: u128, length: usize) {
 
 #[test]
 fn kernels_agree_where_counters_carry() {
-    // Test byte offsets around 2^8, 2^16, 2^32 and 2^56 AES blocks, where the counter carries into a higher byte.
+    // Test byte offsets around 2^8, 2^16, 2^32 and 2^56 AES blocks, where the counter carries into a higher byte. A
+    // block has 2^4 bytes, so each `power` is 4 more than these exponents.
     for power in [12, 20, 36, 60] {
         for before in [0, 2, 14, 16, 100, 510, 512, 514, 3000] {
             for length in [1, 7, 8, 255, 256, 257, 3001] {
@@ -187,7 +189,8 @@ fn single_pass_matches_sequential_masking() {
     assert_single_pass_matches_sequential::<u32>();
 }
 
-/// A barrier at every block makes two threads share the blocks evenly. One of the workers is the calling thread.
+/// The vector is split into four blocks of one lane each, and a barrier at every block makes two threads share them
+/// evenly. One of the workers is the calling thread.
 #[test]
 fn results_are_in_order_and_the_calling_thread_is_a_worker() {
     let barrier = Barrier::new(2);

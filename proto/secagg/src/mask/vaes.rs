@@ -16,6 +16,7 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
     first: u64,
     groups: &mut [Group],
 ) {
+    // A batch is 16 AES blocks, held in eight registers of 32 bytes.
     let batches = groups.as_flattened_mut().as_chunks_mut::<32>().0.as_chunks_mut::<8>().0;
     for (batch, batch_index) in batches.iter_mut().zip(first.wrapping_mul(BLOCKS as u64 / 16)..) {
         // Reload the round keys for each batch. Otherwise the compiler would keep copies on the stack, which are never

@@ -1,4 +1,5 @@
-//! The mask kernel for VAES with AVX-512: four blocks per instruction, a whole group in flight.
+//! The mask kernel for VAES with AVX-512: each instruction processes four AES blocks, and eight registers hold a whole
+//! group of 32 blocks.
 #![expect(unsafe_code, reason = "loads and stores of vectors go through pointers")]
 
 use core::arch::x86_64::*;

@@ -84,7 +84,7 @@ impl AbortReason {
     }
 }
 
-/// The attempt is over for the receiver.
+/// The aggregator's message that the attempt has ended without a result for the receiving node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Abort {
     /// The attempt's context hash.

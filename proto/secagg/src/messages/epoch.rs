@@ -56,6 +56,7 @@ pub struct HelloEntry {
 }
 
 impl HelloEntry {
+    /// The encoded size: the node index, two digests and the signature.
     const BYTES: usize = 2 + 32 + 32 + 64;
 
     /// The bytes that are signed, under the context of the epoch's set-up.

@@ -30,7 +30,7 @@ impl fmt::Debug for RevealedEscrowShare {
 }
 
 /// The shares that a node reveals: of the self seed for every survivor, and of the escrow seed for every node that was
-/// permitted to upload but did not finish. It never reveals both for one node.
+/// permitted to upload but did not finish. A node never reveals shares of both seeds of the same owner.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnmaskShares {
     /// The attempt's context hash.

@@ -27,7 +27,9 @@ pub(super) struct Uploaded {
     pub(super) upload: Upload,
     /// Number of times that the aggregator has requested the upload.
     pub(super) turns: u8,
+    /// The shares of each dealer's seeds that this node holds, by dealer.
     pub(super) held_shares: BTreeMap<NodeIndex, SharePair>,
+    /// The MAC key for acknowledgements that this node shares with each peer.
     pub(super) ack_keys: BTreeMap<NodeIndex, AckKey>,
 }
 

@@ -129,6 +129,8 @@ impl Attempt {
         let (ctx, me) = (&self.ctx, self.config.me);
         let mut fips_rng = ModuleRng;
         let rng: &mut dyn RngCore = if fips::is_enabled() { &mut fips_rng } else { rng };
+        // The self seed generates this node's own mask. The escrow seed encrypts its pairwise mask secrets, so that
+        // those masks can be removed if this node drops out.
         let self_seed = SelfSeed::random(rng);
         let escrow_seed = EscrowSeed::random(rng);
         let threshold = self.config.roster.thresholds.shamir_t;
@@ -176,7 +178,8 @@ impl Attempt {
     }
 }
 
-/// Compares the aggregator's view with this node's, field by field, so that the fault names the field that differs.
+/// Compares the aggregator's view with this node's, field by field, so that the fault names the field that differs. In
+/// the messages, "its" refers to the aggregator.
 fn check_view(theirs: &RoundView, ours: &RoundView) -> Result<(), Fault> {
     let numbers = [
         ("round", u64::from(theirs.round), u64::from(ours.round)),

@@ -1,7 +1,7 @@
 //! Epoch setup at a node. The node publishes fresh keys and a commitment to its *coin* (its random contribution to the
-//! communication graph), reveals the coin once all commitments are fixed, sends an ML-KEM encapsulation (in a signed
-//! *parcel*) to each of its peers in the resulting graph, and confirms the keys. The resulting key chains are in
-//! [`super::chains`].
+//! communication graph), reveals the coin once all commitments are fixed (unless the graph is complete), sends an
+//! ML-KEM encapsulation (in a signed *parcel*) to each of its peers in the resulting graph, and confirms the keys. The
+//! resulting key chains are in [`super::chains`].
 //!
 //! An epoch may start without unreachable nodes. No key chain is shared with those nodes, so a cohort that includes any
 //! of them is rejected until the next epoch.
@@ -188,13 +188,13 @@ impl NodeEpochKem {
         }
         let mut chains: BTreeMap<NodeIndex, ChainKey> = BTreeMap::new();
         let mut unconfirmed_peers = NodeSet::new(config.roster.size());
-        let mut last = None;
+        let mut previous_sender = None;
         for parcel in &message.parcels {
             let from = parcel.from;
-            if parcel.to != config.me || last.is_some_and(|last| last >= from) {
+            if parcel.to != config.me || previous_sender.is_some_and(|previous_sender| previous_sender >= from) {
                 return Err(Fault::aggregator("sent encapsulations twice or to the wrong node"));
             }
-            last = Some(from);
+            previous_sender = Some(from);
             let (Some(own_half), Some(key)) = (outbound.get(&from), config.roster.member(from))
             else {
                 return Err(Fault::aggregator(format!(
@@ -231,14 +231,16 @@ impl NodeEpochKem {
             );
         }
         let thresholds = config.roster.thresholds;
-        let (reached, min_nodes) = if agreed.graph.is_complete() {
+        // In a complete graph, this node itself counts towards `u_min`. In a sparse graph, its peers alone must reach
+        // the Shamir threshold.
+        let (confirmed_count, min_nodes) = if agreed.graph.is_complete() {
             (chains.len() + 1, thresholds.u_min)
         } else {
             (chains.len(), thresholds.shamir_t)
         };
-        if reached < usize::from(min_nodes) {
+        if confirmed_count < usize::from(min_nodes) {
             let what = format!(
-                "key agreement failed: keys are confirmed for only {reached} of the required {min_nodes} nodes; \
+                "key agreement failed: keys are confirmed for only {confirmed_count} of the required {min_nodes} nodes; \
                  unconfirmed peers: {unconfirmed_peers}"
             );
             return Err(Fault::disputed(unconfirmed_peers.iter().next(), what));

@@ -1,7 +1,7 @@
 //! The node's side of the protocol: one state machine per attempt, and one file per phase.
 //!
 //! The state machine consumes messages and calls, and returns messages to send and requests to the caller. It has no
-//! clock and no storage. The caller must *persist, then send*. Opening an attempt advances the epoch's key chains,
+//! clock and no storage. The caller must *persist, then send*. Opening an attempt advances the key epoch's key chains,
 //! whose new state must be durable before the commit is sent. The privacy budget charge must be durable before
 //! [`NodeRound::release_upload`] is called. The `SurvivorAck`, `UnmaskShares` and `ResultAck` messages must each be
 //! durable before they are sent. The caller resends from its own store, because the state machine never generates a
@@ -134,7 +134,9 @@ enum State {
     Uploaded(acknowledge::Uploaded),
     Acknowledged(reveal::Acknowledged),
     Revealed(result::Revealed),
+    /// The node has received the unmasked sum.
     Opened(result::Opened),
+    /// The node has signed the new model state.
     Attested(result::Attested),
     Certified,
     Aborted,
@@ -222,7 +224,7 @@ impl NodeRound {
         self.apply_transition(step)
     }
 
-    /// Signs the state that this node computed from the sum.
+    /// Signs the hash of the model state that this node computed from the sum.
     ///
     /// # Errors
     /// [`Fault::Misuse`] if the unmasked sum has not arrived yet; [`Fault::Incompatible`] if the round certificate has
@@ -236,7 +238,7 @@ impl NodeRound {
         self.apply_transition(step)
     }
 
-    /// The context of the attempt.
+    /// Returns the attempt's context, the hash of everything that the attempt depends on.
     #[must_use]
     pub fn ctx(&self) -> Digest {
         self.attempt.ctx

@@ -18,7 +18,8 @@ use crate::messages::{
 use crate::secret::AckKey;
 
 /// The state of a node that has signed the survivor manifest. `granted` holds the nodes that were permitted to upload
-/// (P2 in `PROTOCOL.md`).
+/// (P2 in `PROTOCOL.md`). `held_shares` holds this node's shares of each dealer's seeds, and `ack_keys` the MAC key
+/// that it shares with each peer.
 pub(super) struct Acknowledged {
     pub(super) granted: NodeSet,
     pub(super) survivors: NodeSet,
@@ -57,8 +58,8 @@ impl Acknowledged {
 
         let mut self_shares = Vec::with_capacity(self.survivors.len());
         let mut escrow_shares = Vec::new();
-        let owners = attempt.owners_in(&self.granted);
-        for node in owners.iter() {
+        let seed_owners = attempt.owners_in(&self.granted);
+        for node in seed_owners.iter() {
             let pair = self
                 .held_shares
                 .get(&node)

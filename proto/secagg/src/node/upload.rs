@@ -33,8 +33,10 @@ pub(super) struct AwaitingVector {
     /// The digest that the aggregator signed in the accepted share relay.
     pub(super) relay: Digest,
     pub(super) self_seed: SelfSeed,
+    /// The pairwise mask secret for each peer.
     pub(super) edges: BTreeMap<NodeIndex, EdgeKey>,
     pub(super) held_shares: BTreeMap<NodeIndex, SharePair>,
+    /// For each peer, the MAC key that authenticates acknowledgements of the survivor manifest.
     pub(super) ack_keys: BTreeMap<NodeIndex, AckKey>,
 }
 
@@ -62,9 +64,9 @@ pub(super) struct Ready {
 }
 
 impl Ready {
-    /// Masks the vector: `y = x + PRG(self) + sum over peers v in P2 of +-PRG(mask_uv)  mod 2^b`. P2 is the granted
-    /// set, and the sign is plus for peers with a higher index. The self seed and the edges (pairwise mask secrets) are
-    /// wiped here.
+    /// Masks the vector: `y = x + PRG(self) + sum over peers v in P2 of +-PRG(mask_uv)  mod 2^b`. Here u is this node,
+    /// P2 is the granted set, and the sign is plus for peers with a higher index. The self seed and the edges (pairwise
+    /// mask secrets) are wiped here.
     pub(super) fn on_grant(self, attempt: &Attempt, grant: &UploadGrant) -> Transition {
         attempt.check_signature(grant)?;
         attempt.check_set("granted nodes", &grant.granted, &self.previous_state.accepted)?;
@@ -102,8 +104,8 @@ fn mask_and_pack<W: Lane + Word>(
 ) -> Vec<(Bytes, Digest)> {
     let (bits, ctx): (LaneBits, &Digest) = (attempt.shape.bits, &attempt.ctx);
     mask::apply_all_then(masks, words, CHUNK_LANES, attempt.config.threads, |index, chunk| {
-        let number = u32::try_from(index).unwrap_or(u32::MAX);
-        let head = MaskedChunk::frame_header(ctx, number, bits.packed_bytes(chunk.len()));
+        let chunk_index = u32::try_from(index).unwrap_or(u32::MAX);
+        let head = MaskedChunk::frame_header(ctx, chunk_index, bits.packed_bytes(chunk.len()));
         let frame = packing::pack_with_prefix(&head, bits, chunk);
         let packed = frame.get(CHUNK_HEAD..).unwrap_or_default();
         let hash = chunk_hash(VectorKind::Masked, ctx, index, packed);

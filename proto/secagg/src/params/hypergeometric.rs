@@ -4,8 +4,8 @@
 //! function, so all parties derive the same thresholds. A weight is a probability divided by the probability of the
 //! mode, so no weight overflows, and a weight that underflows is below `2^-1000` of the total. All summands are
 //! positive. There are at most `2^8` of them, each a product of at most `2^8` ratios with two roundings per ratio, so
-//! the relative error is below `2^-40`. [`ROUNDING_MARGIN`] is a thousand times larger and is applied in the
-//! conservative direction.
+//! the relative error is below `2^-40`. [`ROUNDING_MARGIN`] is a thousand times larger and enlarges each computed tail,
+//! so rounding never makes a quantile too small.
 
 /// Relative margin by which a computed tail must stay below its bound.
 const ROUNDING_MARGIN: f64 = 1.0 / (1u64 << 30) as f64;

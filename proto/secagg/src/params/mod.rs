@@ -115,8 +115,8 @@ impl Thresholds {
     }
 
     /// Returns thresholds for a simulation without masking, which may exceed the protocol's roster limit. `C`, `tau`
-    /// and `u_min` are as in [`Self::complete_graph`], and there is no graph. [`Self::check`] rejects them, so no node
-    /// can use them.
+    /// and `u_min` are as in [`Self::complete_graph`], and there is no graph. [`Self::check`] rejects these thresholds,
+    /// so no node can use them.
     ///
     /// # Errors
     /// A fraction that is not in `[0, 1)`, or a `u_min` above `n`.
@@ -135,8 +135,8 @@ impl Thresholds {
     }
 
     /// Validates that the thresholds protect the nodes. A node applies this to the values in a manifest. For a sparse
-    /// graph it recomputes the smallest secure `shamir_t`, which takes well under a millisecond and gives the same
-    /// result on every processor.
+    /// graph, the check recomputes the smallest secure `shamir_t`, which takes well under a millisecond and gives the
+    /// same result on every processor.
     ///
     /// Liveness is not checked: a sparse graph with too many dropouts aborts and reveals nothing.
     ///
@@ -237,8 +237,8 @@ impl Thresholds {
         }
         let corrupt = ceil_of_product(corrupt_fraction, n);
         let quorum = quorum_size(n, corrupt);
-        let expected = ceil_of_product(1.0 - dropout_fraction, n);
-        let u_min = quorum.max(min_survivors).max(expected);
+        let nodes_after_dropouts = ceil_of_product(1.0 - dropout_fraction, n);
+        let u_min = quorum.max(min_survivors).max(nodes_after_dropouts);
         if (2..=MAX_ROSTER).contains(&n) && u_min > n {
             return Err(ParameterError::Unreachable { u_min, n });
         }

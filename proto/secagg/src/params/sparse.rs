@@ -3,8 +3,8 @@
 //!
 //! Source: Bell, Bonawitz, Gascon, Lepoint, Raykova, *Secure Single-Server Aggregation with (Poly)Logarithmic
 //! Overhead*, CCS 2020, for a Harary graph on a randomly ordered ring, with corrupt nodes that are fixed before the
-//! order is drawn. Let q_m be a high-probability bound on the corrupt nodes among m ring positions. `shamir_t` is 2
-//! plus the largest of three terms.
+//! order is drawn. Let q_m be a high-probability upper bound on the number of corrupt nodes among m ring positions.
+//! `shamir_t` is 2 plus the largest of three terms.
 //!
 //! The term `q_k` ensures that a node's corrupt neighbours cannot reconstruct its seeds by themselves.
 //!
@@ -44,7 +44,7 @@ pub(super) struct SolverSettings {
     pub own_shares: u16,
 }
 
-/// The production setting: 41 security bits, plus 6 because the graph can be redrawn. With 3 restarts in each of 16
+/// The production setting: 41 security bits, plus 6 because the graph can be redrawn. With 3 restarts in each of 16 key
 /// epochs, an adversary can choose among at most 64 graphs. A node keeps no share of its own seeds, because that share
 /// would be unavailable if it dropped out.
 pub(super) const PRODUCTION: SolverSettings =

@@ -84,6 +84,7 @@ impl Phase for Committing {
             core.evict(node, format!("its edge tags contradict those of node {against}"), out);
         }
         let size = core.config.roster.size();
+        // Keep only the nodes with enough share holders left for their masks to be removed from the sum.
         let committed = core.openable(NodeSet::from_nodes(size, self.commits.keys().copied()));
         self.commits.retain(|node, _| committed.contains(*node));
         let need = core.config.min_survivors;
@@ -144,6 +145,7 @@ pub(super) struct Training {
     statements: BTreeMap<NodeIndex, Digest>,
     committed: NodeSet,
     ready: NodeSet,
+    /// Pairs of a complaining node and the dealer whose shares it rejected.
     complaints: Vec<(NodeIndex, NodeIndex)>,
 }
 

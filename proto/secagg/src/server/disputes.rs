@@ -8,10 +8,11 @@ use crate::ids::{NodeIndex, NodeSet};
 /// Returns the nodes to remove from `present` so that no disputing pair remains, each with a comma-separated list of
 /// its opponents.
 ///
-/// An honest node contradicts only corrupt nodes, and therefore at most C, the tolerated number of corrupt nodes. A
-/// node that contradicts more than C nodes is corrupt, and is removed first; its opponents are not removed for that
-/// dispute. Then both nodes of each remaining pair are removed, one pair at a time. Each pair contains a corrupt node,
-/// so the number of honest nodes removed is at most the number of corrupt nodes removed.
+/// An honest node contradicts only corrupt nodes, and therefore at most C nodes, where C (the argument `corrupt`) is
+/// the tolerated number of corrupt nodes. A node that contradicts more than C nodes is corrupt, and is removed first;
+/// its opponents are not removed for that dispute. Then both nodes of each remaining pair are removed, one pair at a
+/// time. Each pair contains a corrupt node, so the number of honest nodes removed is at most the number of corrupt
+/// nodes removed.
 pub(super) fn resolve_disputes(
     pairs: Vec<(NodeIndex, NodeIndex)>,
     present: &NodeSet,

@@ -21,7 +21,7 @@ pub enum ServerOutput {
     Opened {
         /// Sum of the survivors' vectors modulo `2^b`, where `b` is the bit width of an element.
         sum: PackedSum,
-        /// U, the nodes in the sum.
+        /// The nodes whose vectors are in the sum (the set `U` in the protocol).
         survivors: NodeSet,
         /// Root hash of the sum's chunks.
         sum_root: Digest,

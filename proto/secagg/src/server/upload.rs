@@ -1,10 +1,10 @@
 //! The upload phase at the aggregator (R3 in `PROTOCOL.md`). It receives masked vectors in chunks from the few nodes
-//! that currently have a *turn*, and adds each chunk to the running sum on arrival.
+//! that currently have a *turn* (permission to upload), and adds each chunk to the running sum on arrival.
 //!
 //! A dropout must not leave a partial vector in the sum. The chunks of an unfinished upload are therefore also kept in
-//! scratch space, and are subtracted unless the upload ends with their signed root hash. Memory grows only with the
-//! vector length, and scratch space also grows with the number of concurrent uploads. Neither grows with the cohort
-//! size.
+//! scratch space, and are subtracted unless the upload ends with the node's signature on the root hash of all its
+//! chunks. Memory grows only with the vector length, and scratch space also grows with the number of concurrent
+//! uploads. Neither grows with the cohort size.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

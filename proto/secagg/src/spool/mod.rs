@@ -59,7 +59,8 @@ pub struct Spool {
     /// The range and checksum of the bytes that each call to `push` wrote to the medium. The checksum detects a write
     /// that the operating system accepted into its cache but then silently failed to store.
     written: Vec<(Range<usize>, u64)>,
-    /// The in-memory tail: all bytes since the first failed write to the medium.
+    /// The in-memory tail: all bytes since the first failed write to the medium, or the whole value if there is no
+    /// medium.
     memory_tail: Vec<u8>,
     expected_bytes: usize,
 }
@@ -88,8 +89,8 @@ impl Spool {
     /// # Errors
     /// If the medium fails or returns corrupted bytes, or the range is out of bounds.
     pub fn read(&self, mut first: usize, mut into: &mut [u8]) -> io::Result<()> {
-        let before = self.written.partition_point(|(range, _)| range.end <= first);
-        for (range, expected_checksum) in self.written.iter().skip(before) {
+        let preceding_segments = self.written.partition_point(|(range, _)| range.end <= first);
+        for (range, expected_checksum) in self.written.iter().skip(preceding_segments) {
             if into.is_empty() {
                 return Ok(());
             }
@@ -145,13 +146,13 @@ fn checksum(bytes: &[u8]) -> u64 {
     let mix =
         |sum: u64, word: u64| (sum ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
     let (blocks, rest) = bytes.as_chunks::<32>();
-    let mut chains = [1, 2, 3, 4];
+    let mut accumulators = [1, 2, 3, 4];
     for block in blocks {
-        for (chain, word) in chains.iter_mut().zip(block.as_chunks().0) {
-            *chain = mix(*chain, u64::from_le_bytes(*word));
+        for (accumulator, word) in accumulators.iter_mut().zip(block.as_chunks().0) {
+            *accumulator = mix(*accumulator, u64::from_le_bytes(*word));
         }
     }
-    chains.into_iter().chain(rest.iter().map(|byte| u64::from(*byte))).fold(0, mix)
+    accumulators.into_iter().chain(rest.iter().map(|byte| u64::from(*byte))).fold(0, mix)
 }
 
 fn copy(from: &[u8], first: usize, into: &mut [u8]) -> io::Result<()> {

@@ -125,18 +125,18 @@ impl Accumulator {
     ) -> (PackedSum, Digest) {
         let (shape, bits) = (self.shape, self.shape.bits);
         let frames = (0u32..).zip(self.frames.chunks_mut(stride(shape))).collect();
-        let hashes = workers::map(threads, frames, |(number, frame): (u32, &mut [u8])| {
+        let hashes = workers::map(threads, frames, |(chunk_index, frame): (u32, &mut [u8])| {
             let (head, packed) = frame.split_at_mut(CHUNK_HEAD);
-            let range = chunk_range(shape.length, number as usize);
-            let (first, mut lanes) = (range.start as u64, Lanes::zeros(bits, range.len()));
+            let range = chunk_range(shape.length, chunk_index as usize);
+            let (first_lane, mut lanes) = (range.start as u64, Lanes::zeros(bits, range.len()));
             lanes.add_packed(bits, 0, packed);
             match &mut lanes {
-                Lanes::Narrow(words) => mask::apply_all(masks, first, words, NonZeroUsize::MIN),
-                Lanes::Wide(words) => mask::apply_all(masks, first, words, NonZeroUsize::MIN),
+                Lanes::Narrow(words) => mask::apply_all(masks, first_lane, words, NonZeroUsize::MIN),
+                Lanes::Wide(words) => mask::apply_all(masks, first_lane, words, NonZeroUsize::MIN),
             }
             packed.copy_from_slice(&lanes.pack(bits));
-            head.copy_from_slice(&SumChunk::frame_header(ctx, number, packed.len()));
-            chunk_hash(VectorKind::Sum, ctx, number as usize, packed)
+            head.copy_from_slice(&SumChunk::frame_header(ctx, chunk_index, packed.len()));
+            chunk_hash(VectorKind::Sum, ctx, chunk_index as usize, packed)
         });
         let frames = self.frames.freeze();
         spare.keep(&frames);
@@ -144,9 +144,9 @@ impl Accumulator {
     }
 }
 
-/// The buffer of the largest sum so far. The next sum of the same size reuses it, unless it is still referenced. If the
-/// buffer were freed, an allocator with per-thread arenas would retain it and allocate as much again for the next
-/// thread.
+/// The buffer of the largest sum so far. The next sum of the same size reuses the buffer, unless the earlier sum's
+/// bytes are still referenced. If the buffer were freed, an allocator with per-thread arenas would retain it and
+/// allocate as much again for the next thread.
 #[derive(Clone, Default)]
 pub(crate) struct SpareBuffer(Arc<Mutex<Bytes>>);
 

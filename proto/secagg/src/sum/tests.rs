@@ -8,6 +8,7 @@ use crate::vector::vector_root;
 
 const ONE_THREAD: NonZeroUsize = NonZeroUsize::MIN;
 
+/// Returns a deterministic test vector. `factor` is an arbitrary multiplier that acts as its seed.
 fn vector(Shape { length, bits }: Shape, factor: u32) -> Lanes {
     let words = (0..length).map(|i| (i as u32).wrapping_mul(factor).rotate_left(13));
     if bits.is_narrow() {

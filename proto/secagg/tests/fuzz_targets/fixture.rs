@@ -33,6 +33,7 @@ pub struct Fixture {
     /// Each node's serialised key epoch, from before the round.
     pub epochs: Vec<Vec<u8>>,
     pub view: RoundView,
+    /// Each node's unmasked input vector.
     pub vectors: Vec<Vec<u32>>,
     /// The frames that the aggregator sent to node 0 during the round.
     pub to_node: Vec<Vec<u8>>,
@@ -42,7 +43,7 @@ pub struct Fixture {
     pub setup_start: Vec<u8>,
     /// The frames that the nodes sent during epoch setup, each with its sender.
     pub setup_to_server: Vec<(NodeIndex, Vec<u8>)>,
-    /// The aggregator's frames during epoch setup.
+    /// The frames that the aggregator sent during epoch setup.
     pub setup_of_server: Vec<Vec<u8>>,
     pub certificate: ResultQc,
 }
@@ -80,6 +81,8 @@ pub fn set_up(
     let mut states: BTreeMap<NodeIndex, EpochSetupState> = BTreeMap::new();
     let (mut to_server, mut from_server) = (Vec::new(), Vec::new());
     let mut queue: VecDeque<(NodeIndex, ServerMessage)> = sends(out).into();
+    // Epoch setup has at most four stages: hellos, reveals, KEM ciphertexts and confirmations. Each iteration delivers
+    // the queued messages and then expires the current stage's deadline.
     for _ in 0..4 {
         while let Some((node, message)) = queue.pop_front() {
             from_server.push(message.encode());
@@ -155,6 +158,7 @@ impl Fixture {
     }
 
     fn new() -> Self {
+        // No node is corrupt, a quarter of the nodes may drop out, and a sum needs at least three survivors.
         let thresholds = Thresholds::complete_graph(NODES, 0.0, 0.25, 3).unwrap();
         let identity = |number: u16| {
             let seed = hash("fuzz identity", &[&number.to_le_bytes()]).0;

@@ -11,7 +11,8 @@ pub const VICTIM: NodeIndex = NodeIndex(3);
 /// messages, or `None` to keep the message.
 pub struct Lie(pub &'static str, pub fn(&Identity, &ServerMessage) -> Option<Vec<ServerMessage>>);
 
-/// Defines an attack that replaces each message of one kind with the result of an expression.
+/// Defines an attack that replaces each message of one kind with the result of an expression. `$words` is part of the
+/// expected rejection, and `$by` is bound to the aggregator's signing key.
 macro_rules! lie {
     ($words:literal, $kind:ident, |$by:ident, $message:ident| $change:expr) => {
         Lie($words, |$by, message| {
@@ -127,7 +128,8 @@ pub const SETUP_LIES: [Lie; 9] = [
         roll.hellos[0].coin = Digest::ZERO;
         roll.into()
     }),
-    // A revealed coin (a node's randomness for the graph) differs from the one that the node committed to.
+    // A revealed coin (a node's randomness for the communication graph) differs from the one that the node committed
+    // to.
     lie!("does not match its commitment", EpochPeers, |_by, peers| {
         peers.coins[0].1[0] ^= 1;
         peers.into()

@@ -31,13 +31,14 @@ use tributary_secagg::{
 struct ExpectedLogs(Vec<Vec<String>>);
 
 impl ExpectedLogs {
-    fn round(&mut self, nodes: &NodeSet, quorum: &ResultQc) {
+    fn round(&mut self, nodes: &NodeSet, certificate: &ResultQc) {
         for node in nodes.iter() {
-            self.0[usize::from(node.0)].push(format!("certified {}", quorum.digest()));
+            self.0[usize::from(node.0)].push(format!("certified {}", certificate.digest()));
         }
     }
 }
 
+/// Returns a script in which each listed node drops out before the given kind of message.
 fn dropout_script(nodes: &[(u16, Kind)]) -> Script<'static> {
     let drops_out_at = nodes.iter().map(|(node, kind)| (NodeIndex(*node), *kind)).collect();
     Script { drops_out_at, ..Script::default() }
@@ -75,11 +76,11 @@ fn python_nodes_interoperate_with_dropouts_at_every_step() {
             dropout_script(&[(python_node, kind), (rust_node, EVERY_KIND[(at + 3) % 8])]);
         // Only round 5 has a vector of two chunks, so only its upload can be interrupted between chunks.
         script.interrupted_upload = (at == 5).then_some(NodeIndex(1));
-        let (quorum, evicted) = cluster.run(at, &script);
+        let (certificate, evicted) = cluster.run(at, &script);
         let lost = NodeSet::from_nodes(5, [python_node, rust_node].map(NodeIndex));
         assert_eq!(cluster.dropouts, lost, "round {at}");
         assert!(evicted.is_empty());
-        expected.round(&NodeSet::full(5).difference(&lost), &quorum);
+        expected.round(&NodeSet::full(5).difference(&lost), &certificate);
     }
     assert_eq!(cluster.end(), expected.0);
 }
@@ -106,10 +107,10 @@ fn python_nodes_interoperate_in_a_restarted_sparse_epoch() {
         [(0, Kind::RoundStart), (1, Kind::SurvivorAck)],
     ];
     for (at, lost) in lost.iter().enumerate() {
-        let (quorum, evicted) = cluster.run(at, &dropout_script(lost));
+        let (certificate, evicted) = cluster.run(at, &dropout_script(lost));
         assert!(evicted.is_empty());
         let lost = NodeSet::from_nodes(20, lost.map(|(node, _)| NodeIndex(node)));
-        expected.round(&members.difference(&lost), &quorum);
+        expected.round(&members.difference(&lost), &certificate);
     }
     assert_eq!(cluster.end(), expected.0);
 }
@@ -143,8 +144,8 @@ fn python_node_rejects_tampered_round_messages() {
     cluster.set_up_epoch(&Script::default());
     for (at, Lie(_, change)) in LIES.iter().enumerate() {
         let lie = Some((VICTIM, Box::new(change) as Hook<'_>));
-        let (quorum, _) = cluster.run(at, &Script { lie, ..Script::default() });
-        quorum.verify(&cluster.roster).unwrap();
+        let (certificate, _) = cluster.run(at, &Script { lie, ..Script::default() });
+        certificate.verify(&cluster.roster).unwrap();
         assert!(cluster.dropouts.contains(VICTIM), "round {at}");
     }
     // The Python node signs one survivor manifest and then receives a conflicting one.
@@ -190,10 +191,10 @@ fn python_node_ignores_late_turns_and_repeated_chunks() {
         Some(vec![message.clone(), late])
     });
     let script = Script { substitute: Some((VICTIM, add_late_messages)), ..Script::default() };
-    let (quorum, evicted) = cluster.run(0, &script);
+    let (certificate, evicted) = cluster.run(0, &script);
     assert!(evicted.is_empty() && cluster.dropouts.is_empty());
     let mut expected = ExpectedLogs(vec![Vec::new(); 5]);
-    expected.round(&NodeSet::full(5), &quorum);
+    expected.round(&NodeSet::full(5), &certificate);
     assert_eq!(cluster.end(), expected.0);
 }
 

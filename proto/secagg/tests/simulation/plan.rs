@@ -29,7 +29,7 @@ pub enum Step {
     Message(Kind),
     /// The privacy budget charge, before the upload.
     Charge,
-    /// A node's state and certificate.
+    /// A node's write of its new state and the round certificate.
     Certificate,
     /// The aggregator's write of `EpochFacts`, the result of a key epoch's setup.
     Facts,
@@ -49,6 +49,7 @@ pub enum CrashTiming {
 /// Whether a node's driver (the code that runs its state machine) follows the durability rules, or how it breaks them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Driver {
+    /// Follows the durability rules.
     Sound,
     /// Negative control: releases the upload without storing the charge.
     ForgetsCharge,
@@ -182,9 +183,9 @@ impl Plan {
 fn random_complete_thresholds(rng: &mut ChaCha20Rng) -> Thresholds {
     loop {
         let n = random_between(rng, 3, 9) as u16;
-        let corrupt = [0.0, 0.1, 0.2][random_between(rng, 0, 2) as usize];
-        let missing = [0.0, 0.2, 0.34, 0.45][random_between(rng, 0, 3) as usize];
-        if let Ok(thresholds) = Thresholds::complete_graph(n, corrupt, missing, 2) {
+        let corrupt_fraction = [0.0, 0.1, 0.2][random_between(rng, 0, 2) as usize];
+        let dropout_fraction = [0.0, 0.2, 0.34, 0.45][random_between(rng, 0, 3) as usize];
+        if let Ok(thresholds) = Thresholds::complete_graph(n, corrupt_fraction, dropout_fraction, 2) {
             return thresholds;
         }
     }

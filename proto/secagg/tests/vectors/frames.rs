@@ -16,6 +16,7 @@ use super::{
     N, digest, fill, hex_json, identity, list, nodes, number, object, set, text, view, view_fields,
 };
 
+/// The fields of a message, as (name, value in JSON).
 type Fields = Vec<(&'static str, String)>;
 
 /// Signs a message with test identity 0, whether a node or the aggregator would send it.
@@ -112,6 +113,8 @@ fn per_node_json(name: &'static str, values: &[(NodeIndex, Vec<u8>)]) -> String 
     )
 }
 
+/// Returns a commit and its JSON fields. With `own_shares`, the node keeps shares of its own seeds, as it does in a
+/// complete graph but not in a sparse one.
 fn commit(own_shares: bool) -> (RoundCommit, Fields) {
     let own_shares = own_shares.then(|| [digest("own self"), digest("own escrow")]);
     let entries = [0, 2].map(|to| CommitEntry { sealed_edge: fill("edge"), parcel: parcel(to) });
@@ -279,8 +282,8 @@ fn aggregator_messages() -> Vec<(ServerMessage, Fields)> {
     let round_fields = [("epoch", number(3))].into_iter().chain(view_fields(&view));
     let coin = (NodeIndex(2), fill::<32>("coin"));
     let peer = object([("node", number(4))].into_iter().chain(keys_list()));
-    let mut certified = result_fields();
-    certified.push(("signatures", signature_fields()));
+    let mut certificate_fields = result_fields();
+    certificate_fields.push(("signatures", signature_fields()));
     let start = EpochStart { context, epoch: 3, restart: 1, excluded: blamed.clone(), signature };
     vec![
         (
@@ -366,7 +369,7 @@ fn aggregator_messages() -> Vec<(ServerMessage, Fields)> {
             .into(),
             vec![("manifest", text(digest("manifest"))), ("sum_root", text(digest("sum")))],
         ),
-        (certificate().into(), certified),
+        (certificate().into(), certificate_fields),
         (
             signed(Abort {
                 context,

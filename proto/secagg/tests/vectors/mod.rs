@@ -1,9 +1,9 @@
 //! Known-answer vectors of protocol version 3, for authors of other implementations. `PROTOCOL.md` defines the terms.
 //!
 //! Every run regenerates the contents of `tests/vectors/secagg-v3.json` at the repository root and compares them with
-//! the file; `TRIBUTARY_REGENERATE=1` overwrites it. The crate's private key schedule, encryption and secret sharing
-//! are covered through the exact frames of rounds with fixed keys and randomness. `tests/interop/check_vectors.py`
-//! recomputes all vectors.
+//! the file; `TRIBUTARY_REGENERATE=1` overwrites it. The crate's non-public code for key derivation, encryption and
+//! secret sharing is covered through the exact frames of rounds with fixed keys and randomness.
+//! `tests/interop/check_vectors.py` recomputes all vectors.
 
 #![allow(
     clippy::unwrap_used,
@@ -243,7 +243,9 @@ fn sharings() -> Vec<String> {
     cases.map(entry).to_vec()
 }
 
-/// Each ring is listed starting at node 0, because the public API reveals its order only up to rotation.
+/// Returns test vectors for sparse masking graphs, whose nodes lie on a ring. A node's successor on the ring holds the
+/// node's share with the slot `degree / 2 + 1`. Each ring is listed starting at node 0, because the public API reveals
+/// its order only up to rotation.
 fn graphs() -> Vec<String> {
     let base = Thresholds { n: 0, corrupt: 0, quorum: 0, shamir_t: 0, u_min: 0, degree: 0 };
     let entry = |(n, degree, name): (u16, u16, &str)| {

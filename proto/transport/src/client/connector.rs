@@ -154,6 +154,7 @@ impl Connector {
         let (endpoint, options) = (target.authority(), &self.options);
         socket::configure_tcp(&stream)
             .map_err(|error| TransportError::from_connect(&endpoint, &error))?;
+        // A pulse is the aggregator's periodic heartbeat.
         let limits = SilenceLimits {
             with_pulse: options.silence_limit,
             without_pulse: options.keep_alive_interval.saturating_add(options.keep_alive_timeout),

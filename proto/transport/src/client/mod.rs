@@ -135,6 +135,8 @@ pub(crate) async fn connect_for_enrolment_with_certificate(
     .await
 }
 
+/// Connects with the TLS configuration `config`. `own_not_after` is the expiry time of the client's certificate, if the
+/// client presents one.
 async fn open_channel(
     endpoint: &str,
     config: ClientConfig,

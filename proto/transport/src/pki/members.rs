@@ -96,8 +96,8 @@ impl MemberVerifier {
                     return Ok((member, PeerCertificate::read(leaf, true).map_err(unreadable)?));
                 }
                 (Err(error), _) if is_unknown_issuer(&error) => {}
-                // The certificate has this agency's name and CA, but fails verification. Stop here, so that another
-                // agency with the same CA but no revocation list cannot admit it.
+                // The certificate has this agency's name and CA, but fails verification. Stop here, so that the
+                // verifier of another agency with the same CA but no revocation list cannot accept the certificate.
                 (Err(error), Ok(())) => {
                     let (agency, reason) = (&foreign.agency, foreign.reason(&error));
                     tracing::warn!(%agency, %reason, "refused a certificate from the agency's own CA");

@@ -29,8 +29,8 @@ pub fn install_provider() {
     let _ = aws_lc_rs::default_provider().install_default();
 }
 
-/// Returns the aws-lc provider, preferring X25519MLKEM768. The classical groups serve peers behind old middleboxes.
-/// FIPS mode omits plain X25519, which is not approved.
+/// Returns the aws-lc provider, preferring X25519MLKEM768. The key exchange groups that are not post-quantum serve
+/// peers behind old middleboxes. FIPS mode omits plain X25519, which is not approved.
 pub fn provider() -> Arc<CryptoProvider> {
     use aws_lc_rs::kx_group::{SECP256R1, X25519, X25519MLKEM768};
     let mut kx_groups = vec![X25519MLKEM768, X25519, SECP256R1];

@@ -68,6 +68,7 @@ pub(crate) fn incoming(
         member_permits: Arc::new(Semaphore::new(options.max_connections)),
         slots_by_member: ConnectionSlots::default(),
         slots_by_address: ConnectionSlots::default(),
+        // Log at most 20 refusals per 10 seconds.
         log_throttle: LogThrottle::new(20, Duration::from_secs(10)),
         anonymous_permits: Arc::new(Semaphore::new(options.max_anonymous_connections)),
         options,
@@ -101,7 +102,7 @@ impl Acceptor {
             let Some((stream, remote, permit)) = accepted else { continue };
             // One address must not occupy every handshake slot with idle connections.
             let limit = self.options.max_handshakes_per_address;
-            let Some(address) = self.slots_by_address.try_acquire(&remote.ip(), limit) else {
+            let Some(address_slot) = self.slots_by_address.try_acquire(&remote.ip(), limit) else {
                 self.log_refusal(
                     remote,
                     &format!("too many concurrent handshakes from this address (limit: {limit})"),
@@ -115,7 +116,7 @@ impl Acceptor {
                     Ok(peer) => drop(acceptor.sender.send(Ok(peer)).await),
                     Err(problem) => acceptor.log_refusal(remote, &problem),
                 }
-                drop((permit, address));
+                drop((permit, address_slot));
             });
         }
     }

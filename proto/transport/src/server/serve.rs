@@ -54,6 +54,7 @@ pub async fn serve(
     let serving = server.add_routes(routes).serve_with_incoming_shutdown(incoming, signal);
     tokio::pin!(serving);
     let grace_elapsed = async move {
+        // An error means that no shutdown was requested before the sender was dropped, so no grace period begins.
         if drain.await.is_err() {
             std::future::pending::<()>().await;
         }

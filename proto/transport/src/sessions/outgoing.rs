@@ -57,6 +57,7 @@ impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Outgoing<S> {
             && self.pending_payload.is_none()
             && let Poll::Ready(next) = Pin::new(frames).poll_next(context)
         {
+            // The end of the stream takes the same path as an error, with the final status OK.
             let frame = next.unwrap_or_else(|| Err(Status::ok("")));
             if let Err(status) = frame.and_then(|frame| self.append(frame, &mut batch)) {
                 (self.frames, self.status) = (None, Some(status));

@@ -70,6 +70,7 @@ async fn node_frames_decode_for_any_split_of_the_stream() {
 
 #[tokio::test]
 async fn malformed_or_oversized_frame_ends_the_session() {
+    // A gRPC message starts with a one-byte compression flag and a four-byte big-endian length.
     let too_long = [&[0][..], &(MAX_MESSAGE_BYTES as u32 + 1).to_be_bytes()].concat();
     for (bytes, code) in [
         (&too_long[..], Code::OutOfRange),
@@ -115,6 +116,8 @@ async fn short_frames_are_batched_and_long_ones_are_not_copied() {
     let sent = [secagg(1), secagg(2), long.clone(), secagg(3), secagg(4)];
     let body = Outgoing::new(tokio_stream::iter(sent.map(to_node).map(Ok)));
     let pieces = collect_chunks(Body::new(body)).await;
+    // The three chunks are the bytes before the long payload, that payload at its original address, and the bytes after
+    // it.
     assert_eq!((pieces.len(), pieces[1].as_ptr()), (3, long.frame.as_ptr()));
     assert_eq!(SERVICE, crate::v1::federation_server::SERVICE_NAME);
 }

@@ -313,7 +313,8 @@ impl Membership for TestMembershipService {
     }
 }
 
-/// A stub control service. Every call returns `DATA_LOSS`, which shows that it passed access control.
+/// A stub control service. Every call returns `DATA_LOSS`, by which a test recognises that the call passed access
+/// control.
 struct StubControl;
 
 type StubResult<T> = Result<Response<T>, Status>;

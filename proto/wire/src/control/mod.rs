@@ -20,6 +20,7 @@ use crate::error::WireError;
 use crate::limits::MAX_NOTES;
 use crate::text::Text;
 
+/// Validates the number and the texts of a reply's notes, which are messages for the user.
 fn read_notes(field: &'static str, notes: Vec<String>) -> Result<Vec<Text>, WireError> {
     let found = notes.len();
     let notes = bounded(field, notes, found, 0, MAX_NOTES)?;

@@ -81,6 +81,7 @@ impl TryFrom<v1::LineageRequest> for LineageSubject {
                 }
             },
             _ => {
+                // The error message puts the field's name, `lineage.job`, before this text.
                 let problem = "or job_hash or dataset must be set (exactly one of them)";
                 Err(WireError::Invalid { field: "lineage.job", problem })
             }

@@ -111,7 +111,7 @@ pub(super) enum Recipe {
     /// `ToConvergence`.
     Regression,
     /// A language model. The fields are the settings of an agency's local training, and the maximum number of times to
-    /// repeat it.
+    /// repeat that training.
     Language(LocalSpec, u32),
 }
 
@@ -197,12 +197,12 @@ pub(super) fn fit(
     let (mut best, mut best_loss) = (initial.clone(), f64::INFINITY);
     let (mut parameters, mut stalled_passes) = (initial, 0);
     for pass in 0..recipe.passes() {
-        let turns = if cyclic { sources.chunks(1) } else { sources.chunks(sources.len().max(1)) };
-        for turn in turns {
-            let turn_records = turn.iter().map(|source| source.rows.len()).sum();
+        let source_groups = if cyclic { sources.chunks(1) } else { sources.chunks(sources.len().max(1)) };
+        for source_group in source_groups {
+            let group_records = source_group.iter().map(|source| source.rows.len()).sum();
             let settings = recipe
-                .settings((pass, stalled_passes), if cyclic { turn_records } else { records });
-            parameters = local::train(trainer, turn, normalisation, parameters, &settings)?;
+                .settings((pass, stalled_passes), if cyclic { group_records } else { records });
+            parameters = local::train(trainer, source_group, normalisation, parameters, &settings)?;
         }
         let loss = validation_loss(trainer, &parameters, data, rows, normalisation)?;
         if loss < best_loss {

@@ -65,7 +65,8 @@ pub(super) fn split(
         has_training_rows && parts.iter().any(|(_, validation)| !validation.is_empty())
     };
     let has_person_ids = positions.is_some() || data.iter().all(|data| data.persons().is_some());
-    // With few people, a share of 10 % may select nobody. Use the smallest share that selects at least one person.
+    // With few people, a share of 10 % may select nobody. Use the smallest whole percentage from 10 upwards that
+    // selects at least one person.
     let person_splits = has_person_ids
         .then(|| (10..100).map(by_person).find(has_training_and_validation))
         .flatten();

@@ -63,8 +63,8 @@ pub fn measure(
     let (kind, constant_loss, (means, curve)) = match &label.values {
         LabelValues::Binary { positive, .. } if table.has_durations() => {
             let interval_ends = job.model.family().intervals();
-            // Durations are `f32`, so round the horizon likewise. Otherwise a duration equal to the last interval's
-            // end could exceed it.
+            // Durations are `f32`, so round the horizon likewise. Otherwise a duration equal to the last interval's end
+            // could exceed the horizon.
             let horizon = *interval_ends.last()? as f32;
             let outcome = format!("{column} = {positive} by time {horizon}");
             let means_and_curve = comparer(Estimator::EventBy(horizon.into()))
@@ -109,6 +109,7 @@ impl Comparer {
         outcome: String,
         pairs: Vec<Pair>,
     ) -> (Vec<Mean>, Vec<Comparison>) {
+        // The 1 is the number of simultaneous comparisons.
         (vec![Mean::from_rate(outcome, self.compare(&pairs), 1)], self.curve(pairs))
     }
 

@@ -44,6 +44,7 @@ pub(super) fn columns<'a>(model: &ModelSpec, spec: &'a DataSpec) -> Option<Vec<C
     let (mut columns, mut start) = (Vec::new(), 0);
     for feature in &spec.features {
         for name in feature.columns() {
+            // The last argument of `Scale::new` selects the range `[-1, 1]` if it is true, and `[0, 1]` otherwise.
             let (kind, width) = match feature {
                 FeatureSpec::Numeric { min, max, transform, .. } => {
                     let bounds = (*min, *max);
@@ -167,6 +168,7 @@ mod tests {
     #[test]
     fn the_most_frequent_categories_come_first() {
         let names = ["a", "b", "c"].map(str::to_owned);
+        // No category has the index 9, so the last cell is ignored.
         let cells = [1.0, 1.0, 0.0, 9.0].into_iter().enumerate().map(|(at, cell)| (cell, at));
         let found = most_frequent(&names, &cells.collect::<Vec<_>>());
         let wanted = [("b", 0), ("a", 2)].map(|(name, at)| (Value::Category(name.into()), at));

@@ -53,10 +53,10 @@ impl<'a> InputPredictor<'a> {
         trainer: &'a mut dyn Trainer,
         models: &'a [Vec<f32>],
         sample: &'a Sample,
-        (table, norm): (&Dataset, &Normalisation),
+        (table, normalisation): (&Dataset, &Normalisation),
     ) -> Self {
         let mut original = Vec::new();
-        table.features(sample.rows(), norm, &mut original);
+        table.features(sample.rows(), normalisation, &mut original);
         let (inputs, width) = (original.clone(), table.input_width().max(1));
         Self { trainer, models, sample, original, inputs, width }
     }
@@ -97,6 +97,7 @@ impl<'a> InputPredictor<'a> {
 
 impl Predictor for InputPredictor<'_> {
     fn loss(&mut self, permutation: Option<Permutation<'_>>) -> Result<f64, TrainerError> {
+        // Permute the column, measure the loss, and restore the column's original values.
         let Some((column, sources)) = permutation else { return self.current_loss() };
         self.replace(&column.inputs, |row| sources.get(row).copied().unwrap_or(row));
         let loss = self.current_loss();

@@ -144,7 +144,7 @@ fn compile<R: clap::Args + Request>(
 }
 
 /// Runs all rounds. Returns the largest L2 shift that `copies` copies of an extreme row cause, divided by the
-/// sensitivity.
+/// sensitivity. Adds the observed variance of each round's noise to `noise`.
 fn max_relative_shift(
     spec: &JobSpec,
     copies: usize,

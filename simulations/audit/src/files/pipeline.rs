@@ -89,6 +89,7 @@ impl FilePipeline for MutantPipeline {
             Mutant::PersonsUnbounded => match work {
                 ReleaseInputs::Query(query) if query.person.is_some() => {
                     let mut query = query.clone();
+                    // Raise the limit on rows per person, but keep the noise that was planned for the original limit.
                     query.person.iter_mut().for_each(|person| person.records = 1000);
                     vector(call, operation, &ReleaseInputs::Query(query))
                 }

@@ -103,16 +103,17 @@ pub(crate) fn finish(
         values.truncate(limit);
         values.sort();
         let listed = column.values().filter(|value| values.binary_search(&value.text).is_ok());
-        let unlisted = column.present() - listed.map(|value| value.rows).sum::<u64>();
-        if unlisted > 0 {
+        let unlisted_rows = column.present() - listed.map(|value| value.rows).sum::<u64>();
+        if unlisted_rows > 0 {
             let text = format!(
                 "Column {:?} lists {} of its values; {why}. Unlisted values ({}) are read like empty cells.",
                 column.name,
                 format_thousands(values.len()),
-                count_of_rows(unlisted)
+                count_of_rows(unlisted_rows)
             );
             let decision = Decision::new(Topic::Category, &column.name, text);
-            decisions.push(decision.warn_if(2 * unlisted > column.present()));
+            // Warn if more than half of the non-missing cells hold an unlisted value.
+            decisions.push(decision.warn_if(2 * unlisted_rows > column.present()));
         }
     }
     decisions

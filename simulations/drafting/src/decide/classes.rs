@@ -43,6 +43,8 @@ pub(crate) fn target(
              classes, and numbers with --kind number. To tune a language model on texts, name the model with --base"
         )
     };
+    // A value is common if enough persons share it. More than `max` values pass this check if at least half are common,
+    // because dropping the rare ones below may leave few enough classes.
     let common = values.iter().filter(|value| request.threshold.admits(value));
     if !column.has_all_values || (values.len() > max && common.count() * 2 < values.len()) {
         return Err(too_many());
@@ -211,6 +213,7 @@ fn one_against_rest(
     plan: &mut Plan<'_>,
 ) -> (Target, Outcomes) {
     let (name, text) = (&column.name, &positive[0].text);
+    // If every value of the column is positive, the rows with an empty cell form the other class.
     let includes_empty = column.values().count() == positive.len();
     let rest =
         if text.eq_ignore_ascii_case(rest) { format!("not {rest}") } else { rest.to_owned() };

@@ -23,7 +23,7 @@ const COUNT_TAIL: f64 = 3.0;
 /// A target is treated as counts only if its maximum is at least this.
 const MIN_LARGEST_COUNT: f64 = 6.0;
 
-/// A target is treated as counts only if its mean is below this. Larger integers could equally be sums of money.
+/// A target is treated as counts only if its mean is below this. Larger integers could equally be amounts of money.
 const MAX_MEAN_COUNT: f64 = 100.0;
 
 /// A note to the user lists the target's classes only if there are at most this many.
@@ -129,10 +129,10 @@ pub(crate) fn other_kind(column: &Column, target: &Target) -> Option<&'static st
 
 /// Infers the kind of target from its values, and prompts the user if they are ambiguous.
 fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kind, String> {
-    let (name, distinct) = (&column.name, words::distinct_numbers(column));
+    let (name, distinct_number_count) = (&column.name, words::distinct_numbers(column));
     let value_count = column.values().count();
     if value_count <= 2
-        || 2 * distinct < value_count
+        || 2 * distinct_number_count < value_count
         || (codes::is_zero_padded(column) && value_count <= MAX_AUTOMATIC_CLASSES)
     {
         return Ok(Kind::Classes);
@@ -140,11 +140,11 @@ fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kin
     let numbers = Measurements::new(column, Some(TARGET_STRICTNESS));
     let numeric_kind = if are_counts(column, &numbers) { Kind::Count } else { Kind::Number };
     let is_quantity =
-        numeric_kind == Kind::Count || !column.numbers.all_integers || distinct > FEW_NUMBERS;
+        numeric_kind == Kind::Count || !column.numbers.all_integers || distinct_number_count > FEW_NUMBERS;
     let has_limit = column.words().any(|word| words::parse_limit(&word.text).is_some());
     // A stray word, such as a row of units or a spreadsheet error, is no evidence for the kind of target.
     let has_words = has_limit || column.words().any(|word| threshold.admits(word));
-    let ambiguity = if has_words && (is_quantity || (has_limit && distinct > FEW_NUMBERS / 2)) {
+    let ambiguity = if has_words && (is_quantity || (has_limit && distinct_number_count > FEW_NUMBERS / 2)) {
         format!("Column {name:?} has {} among its numbers.", words::quote_values(column.words()))
     } else if !is_quantity {
         return Ok(Kind::Classes);
@@ -232,7 +232,7 @@ fn numeric_target(
 
 /// Prepares a numeric part of the label (target, duration or exposure): rows with a missing value, a word or a sentinel
 /// are left out, because clamping them to a bound would still give a wrong label. `option` is the flag and value that
-/// the warning about words suggests to a user who wants to keep them.
+/// the warning about words suggests to a user who wants to keep the rows with words.
 pub(crate) fn usable_numbers(
     column: &mut Column,
     keeps_sentinels: bool,

@@ -11,8 +11,8 @@ use super::sentinels::Measurements;
 /// A column is skewed if its largest value is more than this many times its mean.
 const MIN_SKEW_RATIO: f64 = 20.0;
 
-/// Acceptable [`Bins::coarseness`]: that of 26 equally filled bins. A normally distributed column has about a quarter
-/// of this coarseness.
+/// The largest acceptable [`Bins::coarseness`]: that of 26 equally filled bins. A normally distributed column has about
+/// a quarter of this coarseness.
 const MAX_COARSENESS: f64 = 1.5e-3;
 
 /// Shares of the rows that may be clamped at either end, in the order in which they are tried.
@@ -56,7 +56,7 @@ pub(crate) fn scale(numbers: &Measurements, with_target: &[(f64, f64)]) -> Scale
     if best.1 <= MAX_COARSENESS {
         return full_range_scale;
     }
-    for (clamped, range) in ranges(numbers, with_target) {
+    for (clamped_share, range) in ranges(numbers, with_target) {
         let allowed = transforms
             .iter()
             .filter(|transform| **transform == Transform::Identity || range.0 >= 0.0);
@@ -69,7 +69,7 @@ pub(crate) fn scale(numbers: &Measurements, with_target: &[(f64, f64)]) -> Scale
             candidates.push(Scale { min, ..Scale::new(range, Transform::Identity, numbers) });
         }
         for candidate in candidates {
-            let cost = bins.coarseness(candidate) + CLAMPING_COST * clamped;
+            let cost = bins.coarseness(candidate) + CLAMPING_COST * clamped_share;
             if cost < MIN_IMPROVEMENT * best.1 {
                 best = (candidate, cost);
             }
@@ -149,6 +149,7 @@ impl Scale {
         let min = match transform {
             Transform::Identity => min,
             // On a logarithmic scale, rounding 20,000 down to 0 would waste most bins.
+            // With a sentinel below the range, halving the lower bound leaves room for the sentinel's own bin.
             Transform::Log1p if below > 0.0 => round_to_digits(low / 2.0, low, f64::floor),
             Transform::Log1p => round_to_digits(low, low, f64::floor),
         };

@@ -23,7 +23,8 @@ const MAX_ORDERED_SHARE: f64 = 0.5;
 const SMOOTH_FREQUENCIES: f64 = 1.7;
 
 /// Codes that are numbered in order of frequency have smooth frequencies, as a column of counts does. Smooth
-/// frequencies therefore do not rule out codes in a dense, non-negative column with at least this many distinct values.
+/// frequencies therefore do not rule out codes in a non-negative column with at least this many distinct integers that
+/// fill at least half of their range.
 const MIN_RANKED_VALUES: usize = 100;
 
 /// A numeric target may hold codes, such as diagnoses, only if the median gap between adjacent values is at least this
@@ -52,6 +53,7 @@ pub(crate) fn is_unordered(column: &Column, outcomes: &Outcomes) -> bool {
     let may_be_ranks = column.numbers.min() >= 0.0
         && is_dense(column)
         && column.values().count() >= MIN_RANKED_VALUES;
+    // Values below -1, or smooth frequencies, indicate a measurement rather than codes.
     if column.numbers.min() < -1.0 || (!may_be_ranks && has_smooth_frequencies(&pairs)) {
         return false;
     }
@@ -72,7 +74,7 @@ pub(crate) fn is_unordered(column: &Column, outcomes: &Outcomes) -> bool {
     2 * erratic_classes.count() > classes.len()
 }
 
-/// Whether neighbouring values are about equally common, as those of a measurement are, but distant ones are not.
+/// Whether neighbouring values have similar frequencies while distant values do not, as is typical of a measurement.
 fn has_smooth_frequencies(sorted_pairs: &[(f64, f64)]) -> bool {
     // The square root stabilises the variance of the counts.
     let roots: Vec<f64> =
@@ -139,7 +141,8 @@ fn ranges(groups: &[(f64, f64)], rows: f64) -> Vec<(f64, f64)> {
     ranges
 }
 
-/// Whether a numeric target may hold codes such as 401.9 or 5812: a few irregular values, nearly all of them common.
+/// Whether a numeric target may hold codes such as 401.9 or 5812: a few irregularly spaced values, nearly all of them
+/// common.
 ///
 /// By contrast, measurements take most of the values that their decimal places allow within their range, have rare
 /// values in their tails, or are round numbers.

@@ -131,6 +131,7 @@ fn separation(pairs: &[(f64, f64)], distinct_values: usize) -> Option<Leak> {
 /// Whether a numeric target is a linear function of a column, up to rounding, or a monotonic one such as its logarithm.
 /// `pairs` are (column value, target) pairs.
 fn is_function(mut pairs: Vec<(f64, f64)>) -> bool {
+    // `xy² / (xx * yy)` is the squared correlation between the column and the target.
     let Moments { xx, yy, xy } = Moments::new(pairs.iter().copied());
     // A monotonic function is correlated with its argument, so a nearly uncorrelated column is ruled out without
     // sorting its values.
@@ -141,6 +142,7 @@ fn is_function(mut pairs: Vec<(f64, f64)>) -> bool {
     if uncommon_rows(xs).min(uncommon_rows(ys)) < MIN_ROWS {
         return false;
     }
+    // Negate the target if the correlation is negative, so that only an increasing function has to be tested.
     pairs.iter_mut().for_each(|(_, y)| *y *= xy.signum());
     sort_pairs(&mut pairs);
     xy * xy > 0.9999 * xx * yy || pairs.windows(2).all(|pair| pair[0].1 <= pair[1].1)

@@ -104,6 +104,7 @@ impl Drafted {
         self.job.data.features.iter().find(|feature| feature.columns().any(|name| name == column))
     }
 
+    /// Returns a numeric feature's lower bound, upper bound and transform.
     pub fn scale(&self, column: &str) -> (f64, f64, Transform) {
         match self.feature(column) {
             Some(FeatureSpec::Numeric { min, max, transform, .. }) => (*min, *max, *transform),
@@ -143,6 +144,7 @@ impl Drafted {
         })
     }
 
+    /// Returns the command-line option that overrides the decision, or an empty string if there is none.
     pub fn option(&self, topic: Topic, column: &str) -> &str {
         self.decision(topic, column).option.as_deref().unwrap_or_default()
     }

@@ -211,6 +211,7 @@ fn unusable_target_or_site_gives_a_clear_error() {
         let error = write(&options(&path, target)).unwrap_err().to_string();
         assert!(error.contains(expected) && error.contains("p.csv"), "{target}: {error}");
     }
+    // Each value of the site column becomes an agency, and this column has only two values.
     let mut sites = options(&path, "came back");
     sites.site = Some("came back".to_owned());
     assert!(write(&sites).unwrap_err().to_string().contains("three agencies"));
@@ -302,7 +303,8 @@ fn count_target_is_detected_and_can_be_overridden() {
     assert!(error_for("crashes", Some("belt")).contains("no numbers above 0"));
 }
 
-/// Asserts that every row which passes the scenario's filter can be loaded.
+/// Asserts that every row which passes the scenario's filter can be loaded, and that the table is split among the
+/// default five agencies.
 fn assert_loads(dir: &tempfile::TempDir, job: &JobSpec) {
     let scenario = Scenario::load(&dir.path().join("new/scenario.toml")).unwrap();
     let data = scenario.data(&dir.path().join("out")).unwrap();

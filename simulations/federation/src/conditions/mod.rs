@@ -297,6 +297,7 @@ mod tests {
         let sampled = Conditions { participation: sampled, ..Conditions::default() };
         let mut job = job(20);
         sampled.apply_to_job(&mut job).unwrap();
+        // The job's learning rate of 1 is multiplied by 20 / 5, the number of agencies divided by the cohort size.
         assert_eq!(job.training.learning_rate, 4.0);
         let full = Conditions { protocol: Protocol::Full, ..sampled.clone() };
         assert!(full.apply_to_job(&mut job).unwrap_err().contains("protocol: \"full\""));

@@ -186,6 +186,7 @@ mod tests {
     #[test]
     fn cohort_is_sampled_uniformly_each_round() {
         let sampled = with_cohort(Some(5), 0.0);
+        // Each agency is expected in 2000 * 5 / 20 = 500 cohorts.
         let mut times_selected = [0; 20];
         for round in 0..2000 {
             let cohort = sampled.cohort(20, &[], round, 7);
@@ -256,6 +257,7 @@ mod tests {
 
     #[test]
     fn rates_are_rescaled_to_average_over_the_cohort() {
+        // The toy job's initial and final learning rates, 1.0 and 0.3, are divided by the cohort's share of 5 / 20.
         let mut sgd = job(20);
         with_cohort(Some(5), 0.0).average_over_cohort(&mut sgd);
         assert_eq!(

@@ -73,7 +73,7 @@ pub fn list(
 /// Describes one table at each agency that has it, with the bounds or values of each column.
 ///
 /// # Errors
-/// If no agency has it, or a file cannot be read.
+/// If no agency has the table, or a file cannot be read.
 pub fn describe(
     folder: &Path,
     table: &str,

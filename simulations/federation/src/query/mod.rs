@@ -243,7 +243,8 @@ impl QueryRequest {
     }
 }
 
-/// Returns a random generator that is derived from `seed` and `label`. Without `seed`, the operating system seeds it.
+/// Returns a random generator that is derived from `seed` and `label`. Without `seed`, the operating system seeds the
+/// generator.
 fn agency_rng(seed: Option<u64>, label: &str) -> Result<SecretRng, SimulationError> {
     let Some(seed) = seed else { return SecretRng::from_os().map_err(SimulationError::settings) };
     let seed = tributary_secagg::hash(

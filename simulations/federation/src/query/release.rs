@@ -23,7 +23,7 @@ pub(super) fn release(
     release.ok_or_else(|| SimulationError::settings("a query without noise has no release"))
 }
 
-/// Returns the job that would query this many real agencies, and their declared row counts.
+/// Returns the job that would query `agencies` real agencies, and their declared row counts.
 pub(super) fn simulated_job(
     spec: &QuerySpec,
     agencies: usize,

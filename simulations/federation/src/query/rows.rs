@@ -1,8 +1,8 @@
 //! Table adapters for simulated queries. The adapters report unreadable rows instead of skipping them, and detect
 //! column formats while reading.
 //!
-//! Nodes tolerate unreadable rows and cells, because a query's success must not depend on one cell. Here the user owns
-//! the files, so errors can be shown.
+//! Nodes tolerate unreadable rows and cells, because a query's success must not depend on one cell. In a simulation the
+//! user owns the files, so errors can be shown.
 
 use tributary_data::DataError;
 use tributary_data::source::survey::{ColumnSurvey, select_all};
@@ -17,7 +17,7 @@ pub(super) struct StrictTable<'a> {
     /// Whether the mapping (the per-column conversion rules) may give a cell a numeric value that differs from its
     /// text.
     has_number_overrides: bool,
-    /// Whether the last column is the person column.
+    /// Whether the last column identifies the person to whom a row belongs.
     has_person_column: bool,
     columns: Vec<String>,
     /// Line of the first row without a valid person identifier.

@@ -257,7 +257,7 @@ impl AgencyTable {
         let Some(pattern) = &settings.date else { return Ok(()) };
         let date_formats = [pattern.clone(), pattern.replace('-', "/"), pattern.replace('/', "-")];
         let (date_formats, mut row) =
-            (date_formats.map(|form| settings.dates(&form)), Row::default());
+            (date_formats.map(|date_format| settings.dates(&date_format)), Row::default());
         for column in columns {
             if findings
                 .column_formats
@@ -268,16 +268,16 @@ impl AgencyTable {
             }
             let mut table = FirstRows::new(self.file.open()?, DETECTION_ROWS);
             table.select(std::slice::from_ref(column))?;
-            let mut form = None;
-            while form.is_none() && table.next(&mut row)? {
-                form = date_formats.iter().find(|form| {
+            let mut date_format = None;
+            while date_format.is_none() && table.next(&mut row)? {
+                date_format = date_formats.iter().find(|date_format| {
                     // A format matches if applying it changes the cell.
                     let mut converted = row.clone();
-                    form.apply(&mut converted, 0);
+                    date_format.apply(&mut converted, 0);
                     converted.cell(0) != row.cell(0)
                 });
             }
-            if let Some(ColumnFormat { date, first_year, .. }) = form.cloned() {
+            if let Some(ColumnFormat { date, first_year, .. }) = date_format.cloned() {
                 let column_format = findings.column_formats.entry(column.clone()).or_default();
                 (column_format.date, column_format.first_year) = (date, first_year);
                 findings
@@ -375,7 +375,7 @@ impl AgencyTable {
     }
 }
 
-/// Removes the boolean format from columns of `t` and `f`, because queries use these values literally.
+/// Removes the boolean format from columns whose values are `t` and `f`, because queries use these values literally.
 fn without_boolean_formats(mut findings: Findings) -> Findings {
     findings.column_formats.retain(|_, column_format| {
         column_format.truth = false;

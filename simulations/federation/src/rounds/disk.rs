@@ -19,6 +19,7 @@ struct Job {
     hash: String,
     manifest: String,
     epoch_secret: Option<Secret>,
+    /// The initial state of a job that continues from another job's model, until the first round is certified.
     start_state: Option<Vec<u8>>,
     /// The encoded model state and its round certificate.
     state: Option<(Vec<u8>, Vec<u8>)>,

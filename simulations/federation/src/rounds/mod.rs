@@ -35,7 +35,7 @@ pub struct Setup<'a> {
     pub job: &'a JobSpec,
     /// The tables.
     pub data: &'a DataDir,
-    /// Declared number of records of each agency, in the order of the job.
+    /// Declared number of records of each agency, in the order of `job.agencies`.
     pub declared: &'a [u64],
     /// The kind of trainer that computes gradients.
     pub trainer: TrainerKind,

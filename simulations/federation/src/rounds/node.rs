@@ -60,6 +60,7 @@ pub struct VirtualNode {
     node_setup: NodeSetup,
     disk: Disk,
     engine: Option<Engine>,
+    /// The number of random generators created so far, from which the next generator's seed is derived.
     rng_counter: Arc<AtomicU64>,
     inbox: VecDeque<ToNode>,
 }

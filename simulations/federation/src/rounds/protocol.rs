@@ -61,10 +61,12 @@ pub fn run(
 
 struct Federation {
     coordinator: Coordinator,
+    /// Converts the nodes' frames to coordinator events, and coordinator effects to frames.
     bridge: Bridge,
     nodes: Vec<VirtualNode>,
     /// Number of nodes that compute concurrently.
     concurrency: NonZeroUsize,
+    /// Tracks the scheduled crashes and restarts of nodes.
     lifecycle: Lifecycle,
     clock: VirtualClock,
     evidence: Evidence,

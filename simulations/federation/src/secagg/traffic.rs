@@ -15,6 +15,7 @@ use tributary_secagg::{CHUNK_LANES, LaneBits, Thresholds};
 pub(super) struct Shape {
     pub(super) thresholds: Thresholds,
     pub(super) cohort: u16,
+    /// The number of lanes in the vector.
     pub(super) dim: u32,
     pub(super) bits: LaneBits,
 }
@@ -51,9 +52,10 @@ impl Traffic {
         let packed = shape.bits.packed_bytes(shape.dim as usize) as u64;
         let vector = packed + chunks * (header + hash + 8);
         // The locals below are sizes of messages and their parts: `attestation` is a `ResultAck`, `manifest` a
-        // `SurvivorManifest`, `quorum` a `SurvivorQc` and `certificate` a `ResultQc`. A list entry of 66, 34 or 18
-        // bytes is a 2-byte node index with a signature, a seed share or an authentication tag. The 92 bytes in a
-        // parcel are an encrypted pair of shares with its nonce and tag (`SEALED_SHARES`).
+        // `SurvivorManifest`, `quorum` a `SurvivorQc` and `certificate` a `ResultQc` (`Qc` stands for quorum
+        // certificate). A list entry of 66, 34 or 18 bytes is a 2-byte node index with a signature, a seed share or an
+        // authentication tag. The 92 bytes in a parcel are an encrypted pair of shares with its nonce and tag
+        // (`SEALED_SHARES`).
         let parcel = 2 + 2 + 1 + 16 + 92 + 2 * hash;
         let commit = signed_envelope
             + 2 * hash

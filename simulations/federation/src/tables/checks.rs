@@ -1,7 +1,7 @@
 //! Checks before training that the tables contain the job's features and labels.
 //!
-//! The checks count across agencies and quote cells, which only a simulation may do. A real agency reports only to its
-//! own data steward; see [`tributary_data::report`].
+//! The checks count across agencies and show cell values in their messages, which only a simulation may do. A real
+//! agency reports only to its own data steward; see [`tributary_data::report`].
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ use crate::tables::data::{DataDir, Tables};
 use crate::tables::text_table::TextTable;
 use crate::tables::user_tables::TableFile;
 
-/// A warning is given if at least this fraction of a column's cells is missing or in none of the job's categories.
+/// A warning is given if at least this fraction of an agency's cells is missing in a target column, or is in none of
+/// the job's categories in a categorical column.
 const WARNING_SHARE: f64 = 0.05;
 
 /// Fraction of a column's cells that must be out of bounds to cause a warning. It is low because even a few such cells

@@ -166,6 +166,7 @@ fn header(features: usize) -> String {
 struct RowGenerator {
     rng: ChaCha20Rng,
     features: usize,
+    /// The mean of each numeric feature at this agency, before clamping.
     centre: Vec<f64>,
 }
 

@@ -147,6 +147,7 @@ mod tests {
         let first_run = files(1);
         assert_eq!(first_run, files(1));
         assert_ne!(first_run, files(2));
+        // Each file has a header line, and the 7 test texts are rounded up to 8, a multiple of the two agencies.
         assert_eq!(first_run.each_ref().map(|text| text.lines().count()), [7, 6, 9]);
         assert!(first_run[0].starts_with("speaker,text\na-") && first_run[0].ends_with(".\n"));
         assert!(spec.check(2).is_ok());

@@ -73,7 +73,8 @@ pub struct Options {
 /// trainer is unavailable.
 pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, SimulationError> {
     let Options { table, model: path, out, id, inputs, xgboost, assets, format } = options;
-    // The check names scenario settings, such as `tables.decimal`. Report the matching option, `--decimal`, instead.
+    // The errors of `format.check()` name scenario settings, such as `tables.decimal`. Report the matching option,
+    // `--decimal`, instead.
     let check = format.check();
     check.map_err(|problem| SimulationError::Settings(problem.replacen("tables.", "--", 1)))?;
     if id.is_some() && is_npy_path(out) {
@@ -145,6 +146,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
         warnings.extend(warnings::exposure_warning(&spec, &observed));
         (output_names(&model.data.label), values)
     };
+    // A text model skips rows without text. Insert NaN for them, so that the output stays aligned with the table.
     let values = insert_nan_rows(values, names.len(), &observed.without_text);
     let ids = id.as_ref().map(|id| (id, &observed.ids[..]));
     write(out, ids, &names, &values).map_err(SimulationError::io(out))?;

@@ -32,7 +32,7 @@ fn example_model() -> ModelDescription {
 }
 
 /// Writes `table` to the file `name` and predicts its rows. Returns the contents of the output file `out`, and the
-/// warnings. `inputs` is the option `--inputs`.
+/// warnings. With `inputs` (the option `--inputs`), the file holds the encoded model inputs instead of predictions.
 fn predict_table(
     model: &ModelDescription,
     (name, table): (&str, &str),
@@ -118,6 +118,7 @@ fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
     let (written, notes) = predict_table(&model, ("rows.csv", ROWS), ("inputs.csv", true)).unwrap();
     let names = ["age", "town=Bern", "town=Rome", "p0", "p1"].map(str::to_owned).to_vec();
     assert_eq!(read(written), (names, inputs));
+    // The age 250 and the `p1` value 9 are out of bounds. The block `p0`, `p1` has seven non-empty cells.
     let [age, block] = &notes[..] else { panic!("{notes:?}") };
     assert!(
         age.contains("\"age\": 1 of 3 values") && block.contains("\"p1\": 1 of 7"),
@@ -386,6 +387,7 @@ fn every_row_gets_a_count_whatever_its_exposure() {
     let (found, warnings) =
         predictions_and_warnings(&model, "a.csv", "age,DAYS\n30,1\n30,0.5\n30,\n30,0\n");
     assert!(found[0] > 0.0 && (found[1] / found[0] - 0.5).abs() < 1e-6, "{found:?}");
+    // A missing exposure is treated as 1, and an exposure of 0 gives a count of 0.
     assert_eq!(found[2..], [found[0], 0.0]);
     assert!(warnings.len() == 1 && warnings[0].contains("empty in 1 of the rows"), "{warnings:?}");
     for (name, table) in [("a.csv", "age\n30\n"), ("a.jsonl", "{\"age\":30}\n")] {

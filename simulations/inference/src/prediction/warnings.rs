@@ -10,7 +10,7 @@ use super::labelled::{NumberRange, TableObservations};
 /// the range of the training data.
 const NOTABLE_SHARE_OUTSIDE: f64 = 0.01;
 
-/// Warnings about the model's columns, a line each.
+/// Returns one-line warnings about the columns that the model reads.
 pub(super) fn input_warnings(
     spec: &DataSpec,
     data: &Dataset,
@@ -97,7 +97,8 @@ fn category_warning(
     }
 }
 
-/// Warns if many values are out of bounds, or if any value exceeds a bound by more than `max - min`.
+/// Warns if many values are out of bounds, or if any value exceeds a bound by more than `max - min`. `outside` is the
+/// number of out-of-bounds values.
 fn range_warning(
     name: &str,
     (min, max): (f64, f64),

@@ -40,14 +40,14 @@ impl CurveSchedule {
             _ if plan.personal.is_some() => false,
             // The initial state can be evaluated only if no other round precedes training.
             None => kind(0).is_some_and(|kind| kind.is_training()),
-            // Evaluation rounds do not change the model.
+            // Evaluation and fairness rounds do not change the model.
             Some(previous_round) => !kind(previous_round)
                 .is_some_and(|kind| kind.is_evaluation() || kind.compares_groups()),
         };
-        let (trained, training) =
+        let (trained_rounds, planned_rounds) =
             (plan.schedule.training_rounds_in(completed), plan.schedule.training);
-        let is_early = self.reduced_points.is_none() && EARLY_ROUNDS.contains(&trained);
-        let interval = training.div_ceil(self.reduced_points.unwrap_or(POINTS)).max(1);
-        has_new_model && (trained.is_multiple_of(interval) || is_early || trained == training)
+        let is_early = self.reduced_points.is_none() && EARLY_ROUNDS.contains(&trained_rounds);
+        let interval = planned_rounds.div_ceil(self.reduced_points.unwrap_or(POINTS)).max(1);
+        has_new_model && (trained_rounds.is_multiple_of(interval) || is_early || trained_rounds == planned_rounds)
     }
 }

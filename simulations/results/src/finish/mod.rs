@@ -125,14 +125,14 @@ fn finish_with(
 ) -> Result<Summary, SimulationError> {
     let started = Instant::now();
     make_folder(task.out)?;
-    let (test, model_evaluator) =
+    let (loaded_test_table, model_evaluator) =
         background.and_then(|background| background.finish(progress)).unzip();
     progress("loading the tables");
     task.data.check(&task.job.agencies)?;
     // Only the baselines and the tree comparison need the agencies' records.
     let agencies =
         if task.with_baselines || task.with_trees { &task.job.agencies[..] } else { &[] };
-    let tables = task.data.load_with_test(test, agencies, &task.job.data)?;
+    let tables = task.data.load_with_test(loaded_test_table, agencies, &task.job.data)?;
     let (summary, trees) = std::thread::scope(|scope| {
         // Verifying the job log uses only one core, so train the trees meanwhile.
         let trees = task.with_trees.then(|| scope.spawn(|| tree_comparison::train(task, &tables)));
@@ -189,6 +189,7 @@ fn compute_results(
         })?,
     };
     let calibration = evaluator.calibration(&replayed, &final_evaluation)?;
+    // These are the test records that carry the trigger of a simulated backdoor attack, if there is one.
     let triggered = task.data.load_triggered(&task.job.data)?;
     let backdoor_success = triggered
         .map(|triggered| evaluator.backdoor_success(task.run, &replayed, &triggered))

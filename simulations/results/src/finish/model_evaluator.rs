@@ -19,7 +19,7 @@ use tributary_federation::trainers::{self, TrainerKind};
 /// A model's parameters and input normalisation.
 pub(super) type Model<'a> = (&'a [f32], &'a Normalisation);
 
-/// Measures models of one job.
+/// Evaluates the models of one job.
 pub(super) struct ModelEvaluator {
     pub(super) trainer: Box<dyn Trainer>,
     /// Number of records per call to the trainer.

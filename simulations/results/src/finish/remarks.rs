@@ -104,8 +104,8 @@ fn still_learning(
     ))
 }
 
-/// Recommends the defaults if the job trains less than they do. Otherwise recommends a higher learning rate, which
-/// costs no time, or more rounds.
+/// Recommends the defaults if the job has fewer rounds or a smaller product `rounds * learning_rate` than they specify.
+/// Otherwise recommends a higher learning rate, which costs no time, or more rounds.
 fn training_advice(training: &TrainingSpec, defaults: Option<&TrainingSpec>) -> String {
     let TrainingSpec { rounds, learning_rate, .. } = *training;
     match defaults {

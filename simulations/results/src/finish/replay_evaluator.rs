@@ -116,6 +116,7 @@ impl<'a> ReplayEvaluator<'a> {
             let metrics = trainers::with_all_cores(|| {
                 self.model_evaluator.measure_on(triggered, model, &mut |_| {})
             });
+            // Every record of `triggered` is labelled with the backdoor's target, so accuracy is the success rate.
             require_defined("accuracy", metrics?.accuracy)
         });
         Ok(success_rates.sum::<Result<f64, _>>()? / count)
@@ -132,12 +133,12 @@ impl<'a> ReplayEvaluator<'a> {
         if !self.test.has_labels() || replayed.job.plan().personal.is_some() {
             return Ok(None);
         }
-        let (parameters, norm) =
+        let (parameters, normalisation) =
             (replayed.state.released_parameters(), &replayed.state.normalisation);
         let predictions = trainers::with_all_cores(|| {
-            self.model_evaluator.predict(self.test, (parameters, norm))
+            self.model_evaluator.predict(self.test, (parameters, normalisation))
         })?;
-        Ok(calibration::measure(replayed.job.spec(), (self.test, norm), &predictions, evaluation))
+        Ok(calibration::measure(replayed.job.spec(), (self.test, normalisation), &predictions, evaluation))
     }
 
     /// Measures the feature effects of the released model, or their average over personalised models.
@@ -146,10 +147,10 @@ impl<'a> ReplayEvaluator<'a> {
         task: &FinishTask<'_>,
         replayed: &Replay,
     ) -> Result<Option<Effects>, SimulationError> {
-        let (models, norm) =
+        let (models, normalisation) =
             (released_parameters(task.run, replayed)?, &replayed.state.normalisation);
         let (trainer, model) = (self.model_evaluator.trainer.as_mut(), &replayed.job.spec().model);
-        Ok(effects::measure(trainer, (model, self.data), &models, self.test, norm)?)
+        Ok(effects::measure(trainer, (model, self.data), &models, self.test, normalisation)?)
     }
 }
 

@@ -104,6 +104,7 @@ mod tests {
     fn tree_job_keeps_the_privacy_guarantee_but_no_hyperparameters() {
         let network = JobSpec::from_toml(TOY).unwrap();
         let trees = to_tree_job(&network, Some(1.25)).unwrap();
+        // `open` holds the settings that the job omits and that get default values later.
         assert!(trees.model.family().forest().is_some() && trees.open.any());
         assert_eq!((&trees.data, &trees.agencies), (&network.data, &network.agencies));
         let expected_epsilon = network.privacy.epsilon.unwrap_or(1.25);

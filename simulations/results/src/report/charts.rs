@@ -112,8 +112,10 @@ mod tests {
     #[test]
     fn an_untrained_model_does_not_flatten_the_curve() {
         let chart = learning_curve(&example());
+        // The example's best single-agency AUC is 0.71, and its pooled AUC is 0.75.
         assert_eq!(chart.range, Some((0.71 - AXIS_MARGIN_BELOW, 0.75)));
         assert!(chart.html("a").contains("Not drawn: after round 1, this federation: 0.500."));
+        // The axis runs from the pooled error (0.4) to `ERROR_AXIS_FACTOR` times the best single-agency error (0.7).
         assert_eq!(learning_curve(&regression_example()).range, Some((0.4, 1.4)));
     }
 }

@@ -14,6 +14,7 @@ pub fn section(s: &Summary) -> Markup {
     if s.evaluations.len() < 2 {
         return Markup::default();
     }
+    // `less_is_better` means that the primary metric is the mean squared error, which the field `log_loss` then holds.
     let (less_is_better, is_language_model) = (s.less_is_better(), s.bits_per_token.is_some());
     // `amounts` here and `misses` below hold the regression metrics, which exist if the label is a number or a count.
     let names: &[&str] = match (less_is_better, is_language_model) {

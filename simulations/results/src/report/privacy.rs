@@ -24,8 +24,8 @@ pub fn spent(s: &Summary) -> Markup {
             }
         };
     };
-    let plan = s.planned_epsilon.unwrap_or(epsilon);
-    let logged = s.epsilon_by_round.last().copied().unwrap_or_default();
+    let planned_epsilon = s.planned_epsilon.unwrap_or(epsilon);
+    let logged_epsilon = s.epsilon_by_round.last().copied().unwrap_or_default();
     html! {
         section id="privacy-spent" {
             h2 { "Privacy spent" }
@@ -36,11 +36,11 @@ pub fn spent(s: &Summary) -> Markup {
                 " after each round, according to the job log; the dashed line is the largest epsilon that the \
                  approved plan allows."
             }
-            (PreEscaped(rounds::spent_chart(&s.epsilon_by_round, plan).html("privacy")))
+            (PreEscaped(rounds::spent_chart(&s.epsilon_by_round, planned_epsilon).html("privacy")))
             p {
                 (format!(
-                    "The job log shows {} attempts, which cost epsilon {logged:.2}. The privacy statement reports the \
-                     epsilon of {plan:.2} that the agencies reserved, because only the aggregator vouches for the job \
+                    "The job log shows {} attempts, which cost epsilon {logged_epsilon:.2}. The privacy statement reports the \
+                     epsilon of {planned_epsilon:.2} that the agencies reserved, because only the aggregator vouches for the job \
                      log.",
                     s.attempts
                 ))

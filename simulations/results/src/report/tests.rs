@@ -286,11 +286,11 @@ fn fairness_section_appears_only_if_the_job_compares_groups() {
 
 #[test]
 fn simulated_run_is_labelled_as_a_simulation() {
-    let words = "its noise protects nobody";
+    let simulation_warning = "its noise protects nobody";
     let real = page(&example(), &example_job_log());
-    assert!(!real.contains(words) && real.contains("simulate verify --run RUN"));
+    assert!(!real.contains(simulation_warning) && real.contains("simulate verify --run RUN"));
     let simulated = page(&Summary { simulated: true, ..example() }, &example_job_log());
-    assert!(simulated.contains(words) && simulated.contains("<pre>simulate verify .</pre>"));
+    assert!(simulated.contains(simulation_warning) && simulated.contains("<pre>simulate verify .</pre>"));
 }
 
 #[test]
@@ -317,15 +317,15 @@ fn partial_participation_is_described_without_false_claims() {
 
 #[test]
 fn without_comparisons_there_are_no_empty_columns() {
-    let alone = "gain from federation";
-    assert!(page(&example(), &example_job_log()).contains(alone));
+    let gain_heading = "gain from federation";
+    assert!(page(&example(), &example_job_log()).contains(gain_heading));
     let uncompared = Summary {
         pooled_test_auc: None,
         pooled_test_accuracy: None,
         silo_test_auc: BTreeMap::new(),
         ..example()
     };
-    assert!(!page(&uncompared, &example_job_log()).contains(alone));
+    assert!(!page(&uncompared, &example_job_log()).contains(gain_heading));
 }
 
 #[test]

@@ -54,6 +54,7 @@ fn is_evidence(name: &str) -> bool {
             .any(|(folder, extension)| name.starts_with(folder) && name.ends_with(extension))
 }
 
+/// Returns whether the first 1000 bytes of a table match the output of the simulator's synthetic data generators.
 fn is_synthetic(table: &Path) -> bool {
     let mut start = Vec::new();
     let read = File::open(table).and_then(|file| file.take(1000).read_to_end(&mut start));

@@ -1,7 +1,8 @@
 //! The results folder of a run, which the run locks for its duration.
 //!
 //! Files are written to a staging folder and moved into place when complete. An earlier run's files are removed once
-//! the next run's tables are staged. The user's own files are never overwritten or deleted.
+//! the next run's tables are staged. The user's own files are never deleted, and only [`RunFolder::replace`] overwrites
+//! them.
 
 mod legacy;
 mod written_files;
@@ -45,6 +46,7 @@ impl RunFolder {
     /// If another run is writing into it, or a file operation fails.
     pub fn open(root: &Path) -> Result<Self, SimulationError> {
         let written = WrittenFiles::open("run", root)?;
+        // The file that lists the written files also serves as the lock file.
         let list = written.list();
         let lock = File::options().create(true).append(true).open(list);
         let lock = lock.map_err(SimulationError::io(list))?;
@@ -93,9 +95,9 @@ impl RunFolder {
     pub fn begin(&self, staged: DataDir, inputs: &[PathBuf]) -> Result<DataDir, SimulationError> {
         let absolute = |path: &Path| path.canonicalize().ok();
         let inputs: Vec<_> = inputs.iter().filter_map(|path| absolute(path)).collect();
-        let reads_tables = absolute(staged.root()) == absolute(&self.root.join(DATA));
+        let reads_data_folder_in_place = absolute(staged.root()) == absolute(&self.root.join(DATA));
         let is_input = |name: &String| {
-            (reads_tables && Path::new(name).starts_with(DATA))
+            (reads_data_folder_in_place && Path::new(name).starts_with(DATA))
                 || absolute(&self.root.join(name)).is_some_and(|path| inputs.contains(&path))
         };
         let staged_files = self.staged_hashes()?;
@@ -132,7 +134,7 @@ impl RunFolder {
         self.move_into_place(staged_files, &conflicts)
     }
 
-    /// Like [`Self::publish`], but overwrites existing files.
+    /// Like [`Self::publish`], but overwrites an existing file even if it is the user's.
     ///
     /// # Errors
     /// If a file operation fails.

@@ -43,6 +43,7 @@ fn a_new_run_removes_what_the_last_one_left_and_nothing_else() {
     write(&root.join("data/notes.txt"), "mine");
     begin(root, &[("a/train.csv", "1"), ("b/train.csv", "1"), ("test.csv", "1")], &[]).unwrap();
     publish_results(root);
+    // The folder holds the user's notes, three tables and four result files.
     assert_eq!(folder_contents(root).len(), 8);
     begin(root, &[("a/train.csv", "2"), ("test.csv", "1")], &[]).unwrap();
     let remaining = [("data/a/train.csv", "2"), ("data/notes.txt", "mine"), ("data/test.csv", "1")];
@@ -122,6 +123,8 @@ fn files_of_0_1_0_are_recognised_without_a_written_files_list() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path();
     let summary = r#"{ "record_head": { "length": 3, "hash": "1f" } }"#;
+    // These two tables resemble the simulator's synthetic tables, so they count as output of version 0.1.0 and are
+    // removed.
     let [numbers, texts] =
         ["x1,x2,x3,kind,y\n1,2,3,red,1\n", "speaker,text\na-1,our ranger counts the ferry\n"];
     let user_texts = ["mine", "speaker,text\nMacbeth,So foul and fair a day\n"];

@@ -40,6 +40,7 @@ pub fn check(
             verdict.findings.push(text);
             continue;
         };
+        // A simulation that adds unmasked vectors produces no round certificates.
         if replayed.job_log.unmasked {
             let problem =
                 "comes from a simulation in which no agency has signed anything: it proves nothing";
@@ -94,11 +95,11 @@ fn recompute(
     };
     let mut derived = derived.into_released();
     derived.earlier.clone_from(&stated.earlier);
-    for used in &mut derived.datasets {
-        let claimed = stated.datasets.iter().find(|claimed| claimed.agency == used.agency);
-        let claimed = claimed.and_then(|claimed| claimed.withdrawn.clone());
+    for dataset in &mut derived.datasets {
+        let stated_in_release = stated.datasets.iter().find(|stated_in_release| stated_in_release.agency == dataset.agency);
+        let stated_in_release = stated_in_release.and_then(|stated_in_release| stated_in_release.withdrawn.clone());
         if let Some(day) =
-            used.withdrawn.as_ref().filter(|_| used.rounds > 0 && used.withdrawn > claimed)
+            dataset.withdrawn.as_ref().filter(|_| dataset.rounds > 0 && dataset.withdrawn > stated_in_release)
         {
             verdict.findings.push(format!(
                 "{LINEAGE}: does not say that data in the model were withdrawn on {day}: the release predates the \
@@ -106,7 +107,7 @@ fn recompute(
             ));
         }
         // Accept the withdrawal that the release states, because it may have happened after the evidence was exported.
-        used.withdrawn = claimed;
+        dataset.withdrawn = stated_in_release;
     }
     let json = |lineage: &Lineage| serde_json::to_value(lineage).unwrap_or_default();
     if let Some(field_path) = first_difference(&json(stated), &json(&derived), "") {

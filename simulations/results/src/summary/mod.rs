@@ -187,7 +187,8 @@ pub struct Summary {
     pub record_head: RecordHead,
     /// Whether the run was a simulation, whose seeded noise provides no privacy.
     pub simulated: bool,
-    /// A note on the information that epsilon does not cover, if the job's bounds and values were read from a table.
+    /// A note on the information that epsilon does not cover, if the job's numeric bounds and category values were read
+    /// from a table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_covered: Option<String>,
     /// Version of this software.
@@ -198,7 +199,7 @@ pub struct Summary {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Models {
-    /// The model with the lowest validation loss.
+    /// The name of the model with the lowest validation loss.
     pub best: String,
     /// The primary test metric ([`Summary::metric_name`]) of each model, by name.
     pub tried: BTreeMap<String, f64>,
@@ -384,7 +385,7 @@ impl Summary {
         }
     }
 
-    /// Returns the best single-agency baseline.
+    /// Returns the agency and the primary metric of the best single-agency baseline.
     pub fn best_silo(&self) -> Option<(&str, f64)> {
         let silos = self.silo_quality().iter().map(|(name, v)| (name.as_str(), *v));
         silos.max_by(|a, b| self.gain(a.1, b.1).total_cmp(&0.0))

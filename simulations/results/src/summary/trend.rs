@@ -70,7 +70,7 @@ impl Convergence {
         Self::with_thresholds(curve, MIN_GAIN, MIN_GAIN)
     }
 
-    fn with_thresholds(curve: &[CurvePoint], min_loss_share: f64, min_gain: f64) -> Self {
+    fn with_thresholds(curve: &[CurvePoint], min_relative_loss_decrease: f64, min_quality_gain: f64) -> Self {
         let last = curve.last().map_or(0, |point| point.round);
         let tail_len = curve.iter().filter(|point| point.round > last / 2).count().max(MIN_POINTS);
         let Some(points) = curve.len().checked_sub(tail_len).and_then(|from| curve.get(from..))
@@ -81,13 +81,13 @@ impl Convergence {
         let final_loss = points.last().map_or(1.0, |last| last.test_log_loss);
         let loss_decrease = significant_rise(&negated_losses)
             .map(|loss_decrease| loss_decrease / (final_loss + loss_decrease))
-            .filter(|relative_gain| *relative_gain >= min_loss_share);
+            .filter(|relative_gain| *relative_gain >= min_relative_loss_decrease);
         let metric =
             |p: &CurvePoint| Some((p.round, p.test_explained.or(p.test_auc).or(p.test_accuracy)?));
         // If any point has none of these three metrics, only the loss is tested.
         let metric: Option<Vec<_>> = points.iter().map(metric).collect();
         let quality =
-            metric.and_then(|metric| significant_rise(&metric)).filter(|gain| *gain >= min_gain);
+            metric.and_then(|metric| significant_rise(&metric)).filter(|gain| *gain >= min_quality_gain);
         let gain = loss_decrease.map(Gain::Loss).or(quality.map(Gain::Quality));
         gain.map_or(Self::Converged, Self::StillLearning)
     }

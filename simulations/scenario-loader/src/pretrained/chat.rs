@@ -1,7 +1,7 @@
 //! Converts a model's Jinja chat template to the fixed texts that a job puts around each message.
 //!
 //! The template runs on the researcher's machine, and never at an agency. It is rendered for sample conversations whose
-//! messages are markers, and what it writes between the markers becomes part of the job, where every party can read it.
+//! messages are markers, and the rendered text between the markers becomes part of the job, which every party can read.
 
 use std::path::Path;
 
@@ -72,7 +72,7 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
             let gaps =
                 text_between_messages(&template, &[User, Assistant]).map_err(template_error)?;
             let prompt = format!("{}{prompt}{}", escaped(&gaps[0]), escaped(&gaps[1]));
-            // Generation stops at the end marker, so drop the line feed that usually follows it.
+            // Generation stops at the end marker, so drop the line feed that usually follows that marker.
             text.entry("end").or_insert(gaps[2].trim_end().into());
             prompt
         }

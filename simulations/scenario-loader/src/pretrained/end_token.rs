@@ -1,4 +1,5 @@
-//! Finds the token with which a model ends a text, so that adapters learn to stop where `generate` stops.
+//! Finds the token with which a model ends a text, so that adapters learn to stop where the `generate` method of
+//! transformers stops.
 
 use std::path::Path;
 

@@ -80,6 +80,7 @@ fn bert_base_resolves_to_the_encoder_family() {
         + "[data.label]\ncolumn = \"kind\"\npositive = \"a\"\n";
     let job = resolve_job(&bert, &labelled).unwrap();
     let ModelSpec::Encoder(model) = &job.model else { panic!("{:?}", job.model) };
+    // `base` is now the SHA-256 of the weights, in 64 hex digits.
     assert_eq!((model.heads, model.base.as_ref().map(String::len)), (2, Some(64)));
     let wrong = labelled.replace("base = \"base\"", "base = \"base\"\nheads = 4");
     let refused = resolve_job(&bert, &wrong).unwrap_err();
@@ -100,6 +101,7 @@ fn distilbert_and_roberta_are_recognised() {
         let ModelSpec::Encoder(model) = resolve_job(config, &labelled).unwrap().model else {
             panic!()
         };
+        // RoBERTa reserves the first two of its 66 position embeddings, which leaves 64.
         assert_eq!((model.kind, model.positions, model.hidden), (kind, 64, 32));
     }
     roberta["layer_norm_eps"] = 1e-12.into();
@@ -194,6 +196,7 @@ fn texts_end_with_the_token_at_which_the_base_stops() {
         JobSpec::from_toml(&pin(folder.path(), job).unwrap()).unwrap().data.text.unwrap().end
     };
     assert_eq!(end(2.into(), JOB).as_deref(), Some("<|endoftext|>"));
+    // Among several stop tokens, the `eos_token` of `tokenizer_config.json` is preferred.
     assert_eq!(end(serde_json::json!([2, 3]), JOB).as_deref(), Some("<|im_end|>"));
     assert_eq!(end(1.into(), JOB), None, "`data.text.end` stays unset for the default, `</s>`");
     let whole_texts = JOB.replace("prompt = \"{kind}:\"\nanswer", "column");

@@ -83,6 +83,8 @@ impl Inspector {
         let Architecture { model_type, task, parameters, maps: adaptable_layers, .. } =
             &base.architecture;
         if task.has_head() {
+            // By default, only the head is trained if the job uses differential privacy or no layer can have an
+            // adapter.
             encoder::set_default_adapters(section, is_private || adaptable_layers.is_empty());
         }
         // The second, smaller default rank is for private training of a model without a classification head.

@@ -27,10 +27,10 @@ const FLOAT_ERROR: f64 = 1e-6;
 /// The kind of release that is accounted.
 const KIND: &str = "training";
 
-/// The calculator's inputs. Exactly three of the first four must be set.
+/// The calculator's inputs. Exactly three of `epsilon`, `noise_multiplier`, `sampling_rate` and `rounds` must be set.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PrivacyInputs {
-    /// Epsilon of all rounds.
+    /// Total epsilon over all rounds.
     pub epsilon: Option<f64>,
     /// Noise multiplier z: the standard deviation of the honest nodes' noise divided by the sensitivity.
     pub noise_multiplier: Option<f64>,
@@ -38,9 +38,9 @@ pub struct PrivacyInputs {
     pub sampling_rate: Option<f64>,
     /// Rounds, retries included.
     pub rounds: Option<u32>,
-    /// Delta of all rounds.
+    /// Total delta over all rounds.
     pub delta: f64,
-    /// The federation that adds the noise. Without one, a single trusted party adds all of it.
+    /// The federation that adds the noise. Without a federation, a single trusted party adds all the noise.
     pub federation: Option<Federation>,
 }
 
@@ -136,6 +136,8 @@ impl PrivacyInputs {
     }
 
     fn solve(&self) -> Result<PrivacySolution, Failure> {
+        // This curve is passed as the cost of other releases and as the correction for discrete noise, which are both
+        // zero here.
         let zero_curve = RdpCurve::zero();
         let delta = self.delta;
         // As in jobs, a target epsilon uses privacy loss distributions, and a given noise multiplier uses the Renyi
@@ -149,8 +151,8 @@ impl PrivacyInputs {
                 let z = match &self.federation {
                     Some(federation) => {
                         // The noise multiplier 1.0 is a placeholder, which the calibration replaces.
-                        let shape = federation.parameters(1.0, q);
-                        let main = (KIND, &shape, t, Part::All);
+                        let release_parameters = federation.parameters(1.0, q);
+                        let main = (KIND, &release_parameters, t, Part::All);
                         let job =
                             JobPrivacy::calibrate(accountant, target, delta, Vec::new(), main)?;
                         job.main.release.parameters.noise_multiplier
@@ -215,7 +217,7 @@ impl PrivacyInputs {
 }
 
 impl PrivacySolution {
-    /// Fills in the adversaries and the lanes.
+    /// Fills in the federation's epsilon, the bound against each adversary, the lanes and the encodings.
     fn add_federation_details(
         &mut self,
         federation: &Federation,

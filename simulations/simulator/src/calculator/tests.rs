@@ -61,6 +61,7 @@ fn federation_adds_bounds_per_adversary_and_lane_width() {
 fn a_sweep_has_less_noise_for_more_epsilon() {
     let inputs = PrivacyInputs { noise_multiplier: None, rounds: None, ..example_inputs() };
     let sweep = Sweep::from_inputs(&inputs).unwrap();
+    // The sweep combines five values of epsilon with three numbers of rounds.
     assert_eq!(sweep.rows.len(), 15);
     let at = |e: f64| sweep.rows.iter().find(|r| r.epsilon == e).unwrap();
     assert!(at(8.0).noise_multiplier.unwrap() < at(0.5).noise_multiplier.unwrap());

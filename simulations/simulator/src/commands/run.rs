@@ -151,7 +151,7 @@ struct PreparedTables {
     remarks: Vec<String>,
 }
 
-/// Makes the tables of a scenario, and reads and checks them.
+/// Builds the training and test tables of a scenario, and reads and checks them.
 fn prepare(
     scenario: &Scenario,
     out: &Path,

@@ -1,7 +1,7 @@
 //! The language benchmark. It compares the bits per character of a pooled model, a federation without differential
 //! privacy, and one with speaker-level privacy.
 //!
-//! It runs the sweep `scenarios/public/shakespeare.toml`.
+//! A speaker is a role in Shakespeare's plays. The benchmark runs the sweep `scenarios/public/shakespeare.toml`.
 
 use std::path::PathBuf;
 
@@ -32,7 +32,7 @@ const AGENCIES: [&str; 5] = ["a0", "a1", "a2", "a3", "a4"];
 
 /// Name of the plot.
 const PLOT: &str = "language-shakespeare.svg";
-/// The folder of the raw file.
+/// Name of the folder that contains the unprocessed text corpus.
 const FOLDER: &str = "tinyshakespeare";
 
 /// The options of `simulate language`.
@@ -83,8 +83,8 @@ pub fn run(
         })?;
     let rows = results::rows(&runs);
     // A row's `mode` is the kind of run for a federation, and `none` for the pooled baseline.
-    let bits = |mode: &str| Some(rows.iter().find(|row| row.mode == mode)?.figure("bits")?.0);
-    let ratio = bits("federated").zip(bits("none")).map(|(federated, pooled)| federated / pooled);
+    let bits_per_character = |mode: &str| Some(rows.iter().find(|row| row.mode == mode)?.figure("bits")?.0);
+    let ratio = bits_per_character("federated").zip(bits_per_character("none")).map(|(federated, pooled)| federated / pooled);
     let mut table = results::markdown(&rows, &runs);
     let rounds = |row: &results::Row| {
         Some(format!("{} ({})", runs.iter().find(|run| row.has(run))?.rounds, row.label()))

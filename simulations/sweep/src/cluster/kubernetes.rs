@@ -138,6 +138,7 @@ mod tests {
     #[test]
     fn user_strings_are_escaped_in_the_manifest() {
         let manifest = manifest(&submission(&options())).unwrap();
+        // The fixture `submission` has 11 tasks and this results folder, in which every `$` must be doubled.
         let out = r#""/data/it's \"$$HOME\" `x` $$(JOB_COMPLETION_INDEX)""#;
         assert!(manifest.contains(out), "{manifest}");
         assert!(manifest.contains(r#""--task", "$(JOB_COMPLETION_INDEX)/11"]"#), "{manifest}");

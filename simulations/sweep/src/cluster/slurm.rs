@@ -34,6 +34,7 @@ pub struct SlurmSubmission {
 /// If the script cannot be written, or Slurm rejects it.
 pub fn submit(sweep: &Submission<'_>) -> Result<SlurmSubmission, SimulationError> {
     let program = std::env::current_exe().map_err(SimulationError::io(Path::new("simulate")))?;
+    // `paths[1]` is the sweep's results folder.
     let folder = sweep.paths[1].join("slurm");
     let script = folder.join(SCRIPT);
     let lines = render_script(sweep, &program)?;
@@ -162,7 +163,8 @@ mod tests {
         assert_eq!(array_arguments(&submission(&options))[0], "--array=0-3%2");
     }
 
-    /// Runs the script in a shell, as the array task with index 3 and on its own.
+    /// Runs the script in a shell, as the array task with index 3 and outside an array. The test sweep has 11 tasks,
+    /// and the name of its results folder contains shell metacharacters.
     #[test]
     fn script_passes_arguments_through_the_shell_unchanged() {
         let dir = tempfile::tempdir().unwrap();

@@ -271,6 +271,8 @@ mod tests {
         let names = "problem,label,what,mode,target,epsilon,partition.alpha,seeds,accuracy,accuracy_low,\
                      accuracy_high\n";
         assert!(both.starts_with(names), "{both}");
+        // With only two seeds the interval around the mean accuracy of 0.625 is so wide that its lower bound is
+        // negative. `-0.9` is the start of that bound's text.
         let row = "toy,\"record, partition.alpha 0.1\",federated,record,1,,0.1,2,0.625,-0.9";
         assert!(both.contains(row), "{both}");
         // The table of runs has the same `what` and `mode` values as the table of means.

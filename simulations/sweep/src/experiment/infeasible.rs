@@ -32,16 +32,17 @@ pub fn split_feasible(
     (out, trainer): (&Path, TrainerKind),
     is_trained: impl Fn(&SweepCell) -> bool,
 ) -> Result<(Vec<SweepCell>, Vec<InfeasibleCells>), SimulationError> {
-    let (count, mut records) = (cells.len(), DeclaredRecordsCache::default());
+    let (count, mut declared_cache) = (cells.len(), DeclaredRecordsCache::default());
     let (mut problem_by_row, mut feasible) =
         (BTreeMap::<String, Option<String>>::new(), Vec::new());
     for sweep_cell in cells {
+        // Cells that differ only in their seed share one row of the sweep's results.
         let row = sweep_cell.cell.row().to_owned();
         let problem = problem_by_row.entry(row).or_insert_with(|| {
             if is_trained(&sweep_cell) {
                 None
             } else {
-                check_feasibility(&sweep_cell, out, trainer, &mut records)
+                check_feasibility(&sweep_cell, out, trainer, &mut declared_cache)
                     .err()
                     .map(|e| e.to_string())
             }

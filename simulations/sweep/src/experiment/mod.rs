@@ -1,9 +1,9 @@
 //! Sweeps, which train and evaluate a scenario for every combination of the listed settings and for several seeds.
 //!
-//! A sweep file expands into cells, one per combination and seed. Each runs through the ordinary coordinator and node
-//! engines, using [`tributary_federation::rounds`]. Finished cells are cached, so an interrupted sweep resumes, and
-//! several machines may share a results folder. `simulate utility`, `inventory` and `language` are sweeps whose files
-//! are compiled into the program.
+//! A sweep file expands into cells, one per combination and seed. Each cell runs through the ordinary coordinator and
+//! node engines, using [`tributary_federation::rounds`]. Finished cells are cached, so an interrupted sweep resumes,
+//! and several machines may share a results folder. `simulate utility`, `inventory` and `language` are sweeps whose
+//! files are compiled into the program.
 
 pub(crate) mod built_in;
 pub(crate) mod export;
@@ -181,8 +181,8 @@ pub fn count_cells(options: &Options) -> Result<usize, SimulationError> {
     Ok(options.cells(&Sweep::load(&options.file)?)?.len())
 }
 
-/// Combines the cells' failure with the outcome of writing the results. A full disk often causes both, and both are
-/// reported.
+/// Combines the error of any failed cells with the outcome of writing the results. If both training and writing failed,
+/// as often happens on a full disk, both errors are reported.
 fn combine_outcomes<T>(
     failure: Option<SimulationError>,
     written: Result<T, SimulationError>,

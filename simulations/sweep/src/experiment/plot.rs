@@ -23,7 +23,7 @@ pub fn comparison(rows: &[Row], figures: &[&str], spread: &str) -> Option<String
     Some(chart.to_svg_file(&[format!("Mean and {spread} over the seeds.")]))
 }
 
-/// Plots the primary metric against epsilon, with one line per privacy mode.
+/// Plots the primary metric against the target epsilon (`Row::target`), with one line per privacy mode.
 pub fn against_epsilon(rows: &[Row]) -> Option<String> {
     let title = title(rows.iter().find(|row| row.target.is_some())?) + " against epsilon";
     let mut chart = Chart::new(title, "epsilon of the whole job (logarithmic)");
@@ -105,6 +105,7 @@ mod tests {
     /// An interval outside the axis would be clipped, and so look too short.
     #[test]
     fn the_axis_holds_all_intervals() {
+        // All three rows have the same spread, so their intervals must be drawn with the same length.
         let runs_around =
             |mean: f64| [-0.05, 0.05].map(|offset| run(&mean.to_string(), mean + offset));
         let svg = comparison(&rows(&[0.7, 0.85, 0.95].map(runs_around).concat()), &[], "").unwrap();

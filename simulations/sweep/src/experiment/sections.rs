@@ -45,7 +45,8 @@ pub fn split(combination: Table) -> (Table, Table) {
     combination.into_iter().partition(|(name, _)| SECTIONS.contains(&name.as_str()))
 }
 
-/// Applies overrides to a scenario. The `listed` sections are replaced entirely; the others are merged.
+/// Applies overrides to a scenario. The sections in `listed`, which comes from [`replaced_sections`], are replaced
+/// entirely; the others are merged.
 pub fn apply_overrides(mut scenario: Table, overrides: Table, listed: &[String]) -> Table {
     for (name, value) in overrides {
         let none = value.as_str() == Some(NONE);
@@ -82,7 +83,7 @@ pub fn baseline_scenario(mut scenario: Table, base: &Table) -> Table {
     scenario
 }
 
-/// Returns whether a setting affects the tables, and therefore the baselines too.
+/// Returns whether a setting affects the agencies' data tables, and therefore the baselines too.
 pub fn affects_tables(setting: &str) -> bool {
     let section = setting.split('.').next().unwrap_or_default();
     section == "partition" || section.starts_with("synthetic")

@@ -75,10 +75,14 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
         let (changes, overrides) = sections::split(overrides.clone());
         let scenario = sections::apply_overrides(scenario.clone(), changes, &replaced_sections);
         let job = apply_to_job(base, overrides)?;
+        // The label starts with the entry's name, or else with an algorithm other than `fedsgd`, or else with the
+        // privacy mode.
         let kind = leaf_values
             .get("name")
             .or(leaf_values.get("algorithm").filter(|name| *name != "fedsgd"));
         let mut label = kind.map_or(job.privacy.mode.name(), String::as_str).to_owned();
+        // `given` holds the values that the entry sets, and `settings` only those that differ between the entry's
+        // cells.
         let mut given = leaf_values.clone();
         given.retain(|name, _| !["name", "mode", "epsilon"].contains(&name.as_str()));
         let mut settings = given.clone();

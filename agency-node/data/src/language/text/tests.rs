@@ -110,6 +110,7 @@ fn windows_beyond_the_cap_are_dropped_and_reported() {
             read_table(&mut table, &spec(2, None), &text, (mode, limit), &Assets::none(), keep);
         (result, kept)
     };
+    // Without a limit, the two texts yield six windows in total.
     let (skipped, kept) = count(3, ReadMode::Tolerant);
     assert!(skipped.unwrap().over_record_limit && kept == 3);
     assert!(matches!(count(3, ReadMode::Strict).0, Err(DataError::TooManyRows { limit: 3 })));

@@ -99,7 +99,8 @@ fn enable_masking(data: &mut DataSpec) {
 fn byte_level_bpe_encodes_any_text_for_a_decoder() {
     let table = "says\nthe th\u{e9}\n";
     let rows = read(&byte_level("<|endoftext|>"), |_| (), table).unwrap();
-    // End-of-text, "the", a space, "th", the two bytes of the accented letter, end-of-text.
+    // The tokens are end-of-text (258), "the" (257), a space, "th" (256), the two bytes of the accented letter, and
+    // end-of-text. They fill two windows of six values, and the second window starts with the last token of the first.
     assert_eq!((rows.len(), rows[0], rows[1], rows[3]), (12, 258.0, 257.0, 256.0));
     assert!(rows[2] < 256.0 && rows[4] < 256.0 && rows[5] < 256.0);
     assert_eq!(rows[6..], [rows[5], 258.0, PADDING, PADDING, PADDING, PADDING]);
@@ -119,6 +120,8 @@ fn masked_windows_are_framed_by_the_tokenizers_special_tokens() {
     let table = "who,says\nx,a cat\nx,sat cat\n";
     let (begin, end) = (input_only_token(1), input_only_token(2));
     let rows = read(&bert_style_tokenizer(), masked_by_person, table).unwrap();
+    // The person's two texts are joined by `[SEP]`, so the first window has that token twice: as the separator and as
+    // its closing token. The final 3 is the ID of `[MASK]`.
     let wanted = [[begin, 4.0, 5.0, end, end, 3.0], [begin, 6.0, 5.0, end, PADDING, 3.0]];
     assert_eq!(rows, wanted.concat());
     // A labelled text becomes a single row.

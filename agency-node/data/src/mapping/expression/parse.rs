@@ -84,6 +84,7 @@ fn read_quoted(inside: &str, quote: char) -> Option<(String, usize)> {
 
 struct Parser {
     tokens: Vec<(Token, usize)>,
+    /// The index of the next token.
     at: usize,
     columns: Vec<String>,
 }
@@ -195,6 +196,7 @@ const NEGATION_POWER: u8 = 6;
 /// The operator of a token and how tightly it binds.
 fn operator(token: &Token) -> Option<(Operator, u8)> {
     Some(match token {
+        // `decisive` is the operand value that determines the result regardless of the other operand.
         Token::Word(word) if word == "or" => (Operator::Logic { decisive: true }, 1),
         Token::Word(word) if word == "and" => (Operator::Logic { decisive: false }, 2),
         Token::Symbol("==") => (Operator::Equal { same: true }, COMPARISON_POWER),

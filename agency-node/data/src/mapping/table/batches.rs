@@ -138,6 +138,8 @@ impl Combinations {
         let (mut codes, mut is_outdated) = (Vec::new(), false);
         for (position, cells) in inputs.iter_mut() {
             let Some(input_column) = input.columns.get(*position) else { continue };
+            // If an input's dictionary was reset, its codes have new meanings, so the stored combinations of codes are
+            // invalid.
             is_outdated |= input_column.known_codes < cells.len();
             cells.truncate(input_column.known_codes);
             for new_entry in 0..input_column.new_cells.len() {

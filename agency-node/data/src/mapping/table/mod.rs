@@ -18,7 +18,7 @@ use tributary_value::matching::fold;
 /// Maximum distinct unlisted codes that are recorded per column.
 const MAX_RECORDED_CODES: usize = 200;
 
-/// A mapped table.
+/// A table whose column names, codes and units are translated by a [`Mapping`].
 pub struct MappedTable<'a> {
     inner: Box<dyn Table + 'a>,
     mapping: &'a Mapping,
@@ -32,6 +32,7 @@ pub struct MappedTable<'a> {
     input: Row,
     batches: Batches,
     zone: Zone,
+    /// Number of rows that the row filter has excluded.
     filtered_rows: u64,
     records_unlisted_codes: bool,
     /// The person identifier column. Its cells are never reformatted, because that could merge two people.

@@ -13,7 +13,8 @@ use ::parquet::schema::parser::parse_message_type;
 
 use super::CaseGenerator;
 
-/// Declarations of Parquet physical and logical types, with `_` in place of the column name.
+/// Declarations of Parquet physical and logical types, with `_` in place of the column name. Some entries are repeated,
+/// so that they are chosen more often.
 const TYPES: [&str; 24] = [
     "boolean _",
     "int32 _",
@@ -112,6 +113,7 @@ pub(super) fn parquet(random: &mut CaseGenerator, path: &Path, types: &[&str], r
         remaining_rows -= rows;
         let mut group = writer.next_row_group().unwrap();
         for field in schema.get_fields() {
+            // One in this many cells is NULL on average. The value 0 marks a required column, which has no NULLs.
             let null_one_in =
                 if field.is_optional() { random.choose(&[1, 3, 10, 10, usize::MAX]) } else { 0 };
             let levels: Vec<i16> = (0..rows)
@@ -196,6 +198,7 @@ pub(super) fn csv(random: &mut CaseGenerator, path: &Path, width: usize, rows: u
         };
         lines.push((0..cells).map(cell).collect::<Vec<_>>().join(&delimiter[..]));
     }
+    // Some files end with a line break.
     lines.extend(random.vec_up_to(1, |_| Vec::new()));
     std::fs::write(path, lines.join(line_end)).unwrap();
 }

@@ -88,8 +88,8 @@ fn run_random_queries(
     query_count: usize,
 ) -> Vec<Option<QuerySums>> {
     let generate = |_| {
-        // Three fixed-point grids: one with unit steps, one as used with differential privacy, and one so fine that
-        // sums overflow.
+        // The three fixed-point grids represent the value 1 by one step, by 2^13 steps (as with differential privacy),
+        // or by so many steps that sums overflow.
         let grid = Grid::finest(random.choose(&[1 << 62, 1 << 49, 1 << 49, 1]));
         let (mapping, columns) = queries::mapping(random, columns, path);
         compare(path, &mapping, &queries::random_query(random, &columns), grid)
@@ -106,7 +106,8 @@ fn cases<T>(seeds: u64, case: impl Fn(&mut CaseGenerator, &Path) -> Vec<T>) -> V
     (0..seeds).flat_map(run_seed).collect()
 }
 
-/// Asserts that the generated cases were not trivial.
+/// Asserts that the generated cases were not trivial: more than half have a nonzero sum, more than 10 % a negative sum,
+/// and more than 5 % each have skipped rows, invalid numbers and clamped columns.
 fn assert_varied(answers: &[Option<QuerySums>]) {
     let count_where = |predicate: fn(&QuerySums) -> bool| {
         answers.iter().flatten().filter(|sums| predicate(sums)).count()
@@ -152,9 +153,11 @@ fn batches_match_rows_for_damaged_parquet_files() {
         let (path, types) = (folder.join("t.parquet"), files::types(random, 2));
         files::parquet(random, &path, &types, 150);
         let intact_bytes = std::fs::read(&path).unwrap();
+        // A Parquet file ends with its footer's four-byte length and four magic bytes.
         let footer_length =
             u32::from_le_bytes(*intact_bytes[intact_bytes.len() - 8..].first_chunk().unwrap())
                 as usize;
+        // Flip one random bit. Four of five cases spare the last `footer_length` bytes.
         let query_damaged_copy = |_| {
             let mut bytes = intact_bytes.clone();
             let end = if random.one_in(5) {

@@ -120,6 +120,7 @@ mod tests {
         let text = |second| Moment::from_seconds(second).to_string();
         assert_eq!(text(CALENDAR.start), "0001-01-01T00:00:00");
         assert_eq!(text(CALENDAR.end - 1), "9999-12-31T23:59:59");
+        // Months are numbered from 0 for January 1970, so February is the first whose number is at least 0.5.
         assert_eq!(text(first_second(TimePart::Unit(TimeUnit::Month), 0.5)), "1970-02-01T00:00:00");
     }
 }

@@ -31,7 +31,7 @@ use crate::mapping::{MappedTable, Mapping};
 use crate::source::{Row, Table};
 
 /// Maximum number of products of column values (such as `x * y`) that a database sums. The database computes each
-/// product separately, so summing more would be slower than sending rows.
+/// product separately, so summing more products would be slower than sending rows.
 const MAX_PRODUCTS: usize = 32;
 
 /// A table's contribution to a query, with information on how many rows were read.

@@ -166,6 +166,8 @@ struct Ranges<'a> {
 impl Ranges<'_> {
     /// Selects the rows for which the comparison of the column with `operand` may evaluate to `expected`.
     fn select_comparison(&self, comparison: Comparison, operand: f64, expected: bool) -> Selection {
+        // The comparison has one result for all values below `operand` and one for all values above it, so the two
+        // adjacent floating-point numbers represent those ranges.
         let (below, above) = (operand.next_down(), operand.next_up());
         let range =
             |number: f64, range| (comparison.holds(number, operand) == expected).then_some(range);

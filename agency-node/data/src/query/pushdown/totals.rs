@@ -208,6 +208,7 @@ impl Term {
         match sum.and_then(|at| sums.get(at)) {
             _ if value.is_nan() => 0,
             Some(sum) => (*sum).clamp(-max_sum, max_sum),
+            // `ceil(x - 0.5)` rounds to the nearest integer exactly as the database's SQL does.
             None => i128::from(rows) * (value * FIXED_POINT_SCALE as f64 - 0.5).ceil() as i128,
         }
     }
@@ -235,7 +236,7 @@ mod tests {
             coarser in 0..=48_u32,
             random: u64,
         ) {
-            // On this grid, the value 1 equals 2^(48 - coarser) steps.
+            // `Grid::finest(n)` has 2^62 / n steps per unit, so on this grid the value 1 equals 2^(48 - coarser) steps.
             let grid = Grid::finest(1 << (14 + coarser));
             let exact = value as f64 / FIXED_POINT_SCALE as f64 * grid.steps() as f64;
             let added = round_to_grid(others + i128::from(value), grid, random) - round_to_grid(others, grid, random);
@@ -245,7 +246,8 @@ mod tests {
 
     #[test]
     fn stochastic_rounding_is_unbiased() {
-        // One step of this grid is eight steps of the finest grid.
+        // One step of this grid (2^-45) is eight fixed-point units (2^-48). Unbiased results, summed over all eight
+        // random offsets, therefore equal the fixed-point value.
         let grid = Grid::finest(1 << 17);
         for fixed_point in -20..20 {
             assert_eq!(

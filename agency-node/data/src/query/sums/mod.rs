@@ -49,6 +49,7 @@ pub(super) struct RowMatch {
 struct GroupingKey<'a> {
     column: usize,
     key: &'a Key,
+    /// The number of result cells that this key distinguishes.
     cells: usize,
 }
 
@@ -84,7 +85,7 @@ struct Factor {
 }
 
 impl<'a> Sums<'a> {
-    /// Creates zeroed sums, or returns `None` if the query has nothing to sum.
+    /// Creates zeroed sums, or returns `None` if the query has no sums or more than `MAX_SUMS`.
     pub(super) fn new(spec: &'a QuerySpec, grid: Grid) -> Option<Self> {
         let layout = spec.layout()?;
         let tables = spec.tables.iter().zip(&layout.tables);
@@ -110,17 +111,17 @@ impl<'a> Sums<'a> {
         self.matcher.matching(row).map(|(_, matching)| matching).for_each(visit);
     }
 
-    /// Adds a row to a cell of one table if `counts` is true. Only the table's [summed columns](Self::summed_columns)
+    /// Adds a row to a cell of one table if `is_counted` is true. Only the table's [summed columns](Self::summed_columns)
     /// are read.
     pub(super) fn add_to_cell(
         &mut self,
         (table, cell): (usize, usize),
         row: &[CellValue],
-        counts: bool,
+        is_counted: bool,
         rng: &mut dyn CryptoRng,
     ) {
         if let Some(table) = self.matcher.tables.get(table) {
-            table.add(cell, row, counts, self.grid, rng, &mut self.sums);
+            table.add(cell, row, is_counted, self.grid, rng, &mut self.sums);
         }
     }
 
@@ -141,10 +142,11 @@ impl<'a> Sums<'a> {
 impl<'a> RowMatcher<'a> {
     /// Matches a row against each table.
     fn matching(&self, row: &[CellValue]) -> impl Iterator<Item = (&Table<'a>, RowMatch)> {
-        let selected = self.filter.evaluate(row);
+        let query_filter_result = self.filter.evaluate(row);
         let group = self.groups.iter().fold(0, |group, key| group * key.cells + key.cell(row));
         self.tables.iter().enumerate().map(move |(index, table)| {
-            let holds = selected.min(table.filter.evaluate(row)) == SqlBool::Yes;
+            // The minimum of two `SqlBool` values is their SQL `AND`.
+            let holds = query_filter_result.min(table.filter.evaluate(row)) == SqlBool::Yes;
             let band = table.bands.as_ref().map_or(0, |key| key.cell(row));
             let cell = group * table.layout.bands + band;
             (table, RowMatch { table: index, cell, once_per_person: table.counts_persons, holds })
@@ -187,7 +189,7 @@ impl<'a> Table<'a> {
         &self,
         cell: usize,
         row: &[CellValue],
-        counts: bool,
+        is_counted: bool,
         grid: Grid,
         rng: &mut dyn CryptoRng,
         sums: &mut [i64],
@@ -198,7 +200,7 @@ impl<'a> Table<'a> {
         for (at, term) in (first..).zip(&self.terms) {
             let value = term.value(row, grid, rng);
             if let Some(sum) = sums.get_mut(at) {
-                *sum = sum.saturating_add(value * self.weight * i64::from(counts));
+                *sum = sum.saturating_add(value * self.weight * i64::from(is_counted));
             }
         }
     }

@@ -87,6 +87,7 @@ pub struct ColumnSurvey {
     rows: u64,
     /// The number of rows with text that is not UTF-8, and the line of the first.
     non_utf8_rows: Option<(u64, u64)>,
+    /// Whether the text that is not UTF-8 seems to use an MS-DOS code page.
     is_dos_text: bool,
 }
 
@@ -189,6 +190,7 @@ struct KeySurvey {
     positions: HashMap<String, (usize, u64)>,
     /// Index of the current row.
     row: u64,
+    /// Whether a key beyond the first `MAX_KEYS` has a cell whose value depends on the column format.
     has_untracked_columns: bool,
 }
 

@@ -87,6 +87,7 @@ fn renyi_only_account_keeps_renyi_accounting() {
         entries.push(ledger.charge("d", charge, Some(&gaussian(9.0)), AT, &identity).unwrap());
         entries.extend(ledger.close(&format!("job {charged_jobs}"), AT, &identity).unwrap());
         charged_jobs += 1;
+        // A thousandth of delta (`MIN_RESERVED_SHARE`) is withheld from the conversion to epsilon.
         let epsilon =
             f64::from(charged_jobs) * rdp_per_release + conversion_cost(limit.order, 1e-6 * 0.999);
         assert!((ledger.status("d").unwrap().spent - epsilon).abs() < 1e-9, "{charged_jobs}");

@@ -72,6 +72,7 @@ fn static_plan_has_a_fixed_price_below_its_stated_epsilon() {
     let grant = ledger.account("d").unwrap().open["a"].grant.clone().unwrap();
     let rdp_per_release = privacy.main.release.rdp().unwrap().at(order).unwrap();
     let line = grant.lines[&Operation::Training];
+    // A grant has one line per operation, in which `each` is the Renyi cost of one release.
     assert_eq!((line.releases, line.each), (50, rdp_per_release));
     let stated = grant.stated.unwrap();
     assert_eq!(stated.epsilon, privacy.epsilon().unwrap().epsilon);
@@ -176,6 +177,7 @@ fn adaptive_plan_is_charged_per_release_at_the_accounts_order() {
     release(5.0, 0).unwrap();
     assert_eq!(release(4.0, 1).unwrap_err(), BudgetError::NotReserved("a".into()));
     let cheap_release_count = (1..100).take_while(|round| release(10.0, *round).is_ok()).count();
+    // Half of the grant remains. It covers exactly four releases at twice the noise, or three if costs are rounded up.
     assert!((3..=4).contains(&cheap_release_count), "{cheap_release_count}");
     let replayed = BudgetLedger::replay(&entries).unwrap();
     let job = &replayed.account("d").unwrap().open["a"];
@@ -189,12 +191,12 @@ fn non_noise_delta_terms_accumulate_and_stay_within_the_limit() {
     let (mut ledger, _) = new_ledger(&identity, 4.0);
     let limit = ledger.account("d").unwrap().limit;
     // The failure probability (beta) and the statistical distance are deliberately large: each job uses a tenth of the
-    // delta that is reserved for these two terms.
+    // delta that is reserved for these two terms, which is the fraction `kept` of the budget's delta.
     let reserved_delta = limit.delta * limit.kept;
-    let factor = 1.0 + limit.epsilon.exp();
+    let distance_factor = 1.0 + limit.epsilon.exp();
     for (name, delta) in [
         ("beta", DeltaCost { additive: reserved_delta * 0.1, distance: 0.0 }),
-        ("distance", DeltaCost { additive: 0.0, distance: reserved_delta * 0.1 / factor }),
+        ("distance", DeltaCost { additive: 0.0, distance: reserved_delta * 0.1 / distance_factor }),
     ] {
         let dataset = name;
         ledger.register(dataset, limit, AT, &identity).unwrap();
@@ -215,7 +217,7 @@ fn non_noise_delta_terms_accumulate_and_stay_within_the_limit() {
         let account = ledger.account(dataset).unwrap();
         assert!(account.status().share < 0.5, "delta must be exhausted before epsilon");
         let terms = account.delta_terms();
-        assert!(factor * terms.distance + terms.additive <= reserved_delta);
+        assert!(distance_factor * terms.distance + terms.additive <= reserved_delta);
         // Closing a job that has no reservation writes no entry.
         let unused = ledger.close(&format!("{name}-none"), AT, &identity).unwrap();
         assert!(unused.is_none());
@@ -253,8 +255,8 @@ fn exhaustion_says_how_many_rounds_or_how_much_noise_would_fit() {
     let refused = ledger.reserve("d", "a", &job(3.0, 300), AT, &identity).unwrap_err();
     let text = refused.to_string();
     let advice = advice(refused);
-    let (rounds, spare) = advice.rounds.unwrap();
-    assert_eq!(spare, 10);
+    let (rounds, spare_attempts) = advice.rounds.unwrap();
+    assert_eq!(spare_attempts, 10);
     let noise = advice.noise_multiplier.unwrap();
     assert!(text.contains(&format!("with {rounds} training rounds")), "{text}");
     assert!(text.contains(&format!("noise_multiplier of {noise}")), "{text}");
@@ -262,7 +264,7 @@ fn exhaustion_says_how_many_rounds_or_how_much_noise_would_fit() {
     let fits = |cost: &JobCost| {
         new_ledger(&identity, 2.0).0.reserve("d", "a", cost, AT, &identity).is_ok()
     };
-    assert!(fits(&job(3.0, rounds + spare)) && !fits(&job(3.0, (rounds + spare) * 11 / 10)));
+    assert!(fits(&job(3.0, rounds + spare_attempts)) && !fits(&job(3.0, (rounds + spare_attempts) * 11 / 10)));
     assert!(fits(&job(noise, 300)) && !fits(&job(0.93 * noise, 300)));
 }
 

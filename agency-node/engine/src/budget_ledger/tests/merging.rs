@@ -39,7 +39,8 @@ fn spend(
 #[test]
 fn merge_sums_both_accounts_under_the_tighter_terms() {
     let identity = identity();
-    // Both accounting methods, alone and mixed.
+    // The cases combine accounts that have Gaussian accounting (`limit`) with accounts that have only Renyi accounting
+    // (`renyi_limit`).
     for (first, second, keeps_gaussian_accounting) in [
         (limit(4.0), limit(3.0), true),
         (renyi_limit(4.0), renyi_limit(3.0), false),
@@ -120,7 +121,8 @@ fn merge_with_an_unused_account_keeps_the_accounting_method() {
 #[test]
 fn merged_account_is_exhausted_if_spending_or_terms_require_it() {
     let identity = identity();
-    // The smaller limit cannot be expressed at the Renyi order of the larger one.
+    // The merged account keeps the Renyi order that was chosen for epsilon 8, at which a limit of epsilon 2 allows no
+    // spending.
     let (mut ledger, _) = ledger_with_two_accounts(&identity, renyi_limit(8.0), renyi_limit(2.0));
     spend(&mut ledger, ("d", "one"), 20.0, &identity);
     ledger.merge_accounts("e", "d", AT, &identity).unwrap();

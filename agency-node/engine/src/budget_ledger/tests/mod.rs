@@ -29,6 +29,7 @@ pub(super) fn new_ledger(identity: &Identity, epsilon: f64) -> (BudgetLedger, Ve
     (ledger, vec![entry])
 }
 
+/// Returns the Rényi curve of one Gaussian release without subsampling.
 pub(super) fn gaussian(noise_multiplier: f64) -> RdpCurve {
     tributary_dp::subsampled_gaussian(1.0, noise_multiplier).unwrap()
 }
@@ -89,6 +90,7 @@ fn more_attempts_of_an_operation_than_planned_are_refused_whatever_they_cost() {
     let identity = identity();
     let (mut ledger, _) = new_ledger(&identity, 8.0);
     let cheap_curve = gaussian(1000.0);
+    // Each entry is (operation, noise multiplier, number of releases).
     let cost = plan(&[(Operation::Statistics, 10.0, 1), (Operation::Training, 10.0, 2)]);
     ledger.reserve("d", "a", &cost, AT, &identity).unwrap();
     let statistics =

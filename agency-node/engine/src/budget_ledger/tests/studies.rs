@@ -5,7 +5,7 @@ use super::*;
 
 const STUDY: &str = "77ab";
 
-/// Runs and closes a study's job that uses one of its two reserved releases.
+/// Runs and closes a study's job that uses one of its two reserved releases, which have noise multiplier 20.
 fn spend(
     ledger: &mut BudgetLedger,
     (dataset, job): (&str, &str),
@@ -49,7 +49,7 @@ fn jobs_of_a_study_add_up_and_no_others_count() {
         entries.extend(ledger.reserve_for("d", (job, study, None), &cost, AT, &identity).unwrap());
         assert_eq!(committed(&ledger, "d"), last_committed, "{job}");
     }
-    // Unused reservations are freed, but charges remain.
+    // Unused reservations are freed, but charges remain: here, one of the study's six reserved releases.
     entries.push(ledger.charge("d", charge("a", 0), Some(&gaussian(20.0)), AT, &identity).unwrap());
     for job in ["a", "b", "c"] {
         entries.extend(ledger.close(job, AT, &identity).unwrap());
@@ -72,6 +72,7 @@ fn grant_entry_omits_the_study_field_if_there_is_none() {
     let (mut ledger, _) = new_ledger(&identity, 8.0);
     let entry = ledger.reserve("d", "a", &cost(20.0, 2), AT, &identity).unwrap().unwrap();
     let fields = entry.body.as_object().unwrap();
+    // The four fields are `entry`, `dataset`, `job` and `grant`.
     assert!(fields.len() == 4 && !fields.contains_key("study"), "{fields:?}");
     let parsed = BudgetEntry::from_body(&entry.body).unwrap();
     assert!(matches!(parsed, BudgetEntry::Granted { study: None, .. }));

@@ -178,7 +178,7 @@ pub struct BudgetImpact {
     pub committed: f64,
     /// Epsilon committed over all jobs, including this one.
     pub would_be: f64,
-    /// The permanent epsilon limit.
+    /// The privacy budget's epsilon limit for all jobs over all time.
     pub limit: f64,
     /// Epsilon committed in the last 365 days.
     pub year: f64,
@@ -367,6 +367,7 @@ fn describe_disclosures(job: &Job) -> Vec<String> {
          federation",
         plan.thresholds.u_min
     ));
+    // An operation that publishes numbers for each agency separately also reveals the agency's noisy counts by group.
     let by_group = plan.releases().any(|planned| planned.operation.is_by_agency());
     let noisy_counts_note = match (by_group, job.spec().query.is_some()) {
         (true, _) => " and the noisy counts by group above",

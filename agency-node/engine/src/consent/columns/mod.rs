@@ -1,5 +1,5 @@
-//! Finds the columns that a job reads but the dataset card does not show. Neither a study's approval nor the policy's
-//! automatic approval covers them, because no steward has reviewed the job.
+//! Finds the columns that a job reads but the dataset card hides or does not list. Neither a study's approval nor the
+//! policy's automatic approval covers them, because no steward has reviewed the job.
 
 use std::collections::{BTreeMap, BTreeSet};
 

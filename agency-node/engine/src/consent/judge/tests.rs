@@ -26,7 +26,10 @@ struct ApprovalFixture {
     releases: Vec<Operation>,
     jane: Identity,
     now: Option<OffsetDateTime>,
+    /// The epsilon charged over the last 365 days, including this job's cost. `None` means that the job is already in
+    /// the budget ledger.
     yearly_epsilon: Option<f64>,
+    /// The dataset's current version, or the reason why the dataset cannot be read.
     version: Result<String, String>,
     /// The dataset card. `None` selects a default card that shows every column that the job reads.
     card: Option<CardLookup>,
@@ -52,7 +55,7 @@ fn new_fixture() -> ApprovalFixture {
     }
 }
 
-/// Returns the test steward's approval of job `j` on dataset version `v1`.
+/// Returns Jane's seven-day approval of job `j` at agency `a`, for version `v1` of dataset `d`.
 fn approval() -> Approval {
     let validity_period = ("2026-03-01T11:00:00Z", "2026-03-08T11:00:00Z");
     Approval::new(("a", "j"), ("d", "v1"), JANE, validity_period)

@@ -34,6 +34,7 @@ fn each_algorithm_accepts_only_the_matching_signature() {
 #[test]
 fn site_ceremony_and_user_verification_are_checked() {
     type Change = fn(&mut Authenticator);
+    // A valid assertion has both flags set and comes from exactly `ORIGIN`, which is `https://desk.example.gov:8445`.
     let cases: [(Change, PasskeyError); 9] = [
         (|signer| signer.flags = USER_PRESENT, PasskeyError::UserVerification),
         (|signer| signer.flags = USER_VERIFIED, PasskeyError::UserVerification),
@@ -81,6 +82,7 @@ fn truncated_fields_and_invalid_keys_are_refused() {
     let creation_data = signer.data("webauthn.create", &CHALLENGE);
     for invalid_passkey in [
         Passkey { algorithm: RS256, ..signer.passkey.clone() },
+        // -65535 is the COSE identifier of RSA with SHA-1, which is not supported.
         Passkey { algorithm: -65535, ..signer.passkey.clone() },
         Passkey { public_key: "00".into(), ..signer.passkey.clone() },
     ] {

@@ -19,7 +19,7 @@ use super::validity::{ANY_VERSION, ApprovalLapse, ApprovalSubject, SubjectKind};
 use super::{Consent, projects, review};
 use crate::policy::{self, Policy, TermsRule};
 
-/// The terms of use on a dataset's card, or `None` if it has no card.
+/// The terms of use on a dataset's card, or `None` if the dataset has no card.
 pub type CardTerms = Result<Option<Terms>, UnreadableCard>;
 
 /// A study, with the facts on which its status depends.
@@ -53,7 +53,7 @@ impl StudyCase<'_> {
         }
     }
 
-    /// Validates one approval of the study, regardless of whether more are required.
+    /// Validates one approval of the study, regardless of whether further approvals are required.
     ///
     /// # Errors
     /// As [`JobCase::check_approval`].
@@ -99,7 +99,7 @@ pub enum StudyStatus {
     Expired(String),
 }
 
-/// How a job may be authorised, provided that neither its study nor the terms of use rule it out.
+/// How a job may be authorised, provided that neither its study nor the terms of use exclude the job.
 pub(super) struct JobAccess {
     /// Whether the policy may authorise the job without a steward's approval.
     pub(super) by_policy: bool,

@@ -117,7 +117,7 @@ fn each_person_has_weight_one_in_group_sums() {
     assert!((total_weight - training_persons).abs() < 1e-9, "{total_weight} {training_persons}");
 }
 
-/// Prepends one record, or all records of one person, to the table.
+/// The test compares the sums with and without one added privacy unit: one record, or all records of one person.
 #[test]
 fn one_unit_changes_group_sums_by_at_most_the_sensitivity() {
     let trees = boosted_trees_job(ATTRIBUTION);
@@ -176,6 +176,7 @@ fn records_add_up_to_the_agencys_own_score() {
             let scores = score_records(job, last, &data(&federation, agency.unwrap())).unwrap();
             let agency_score: f64 =
                 scores.iter().map(|scored| scored.weight * (scored.score - mean)).sum();
+            // This is the formula for an agency's effect on the fairness gap that `Job::mean_score` documents.
             let change = agency_score / (1.0 - scores.len() as f64 / total_records);
             let reported = agency_result.change.unwrap().value;
             assert!(

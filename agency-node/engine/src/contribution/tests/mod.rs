@@ -99,7 +99,8 @@ fn operation(layout: &ParameterLayout) -> OperationPlan {
     }
 }
 
-/// Uses a multi-window and a single-window text, with and without noise, and also under manifest version 1.
+/// In a private job, all windows of a text form one privacy unit. Without noise, or under manifest version 1, windows
+/// are not grouped. The table has one text of several windows and one of a single window.
 #[test]
 fn a_text_is_clipped_as_one_whatever_its_length() {
     let text = include_str!("../../../../../simulations/scenarios/babble-job.toml");
@@ -239,6 +240,7 @@ fn statistics_count_privacy_units_and_person_level_needs_a_person_column() {
     let persons = count(Unit::Person, &data, &statistics).unwrap();
     // After clipping, each person adds between 1 and sqrt(3), the clip norm, to the count.
     assert!(persons > 600.0 && persons < 600.0 * 3f64.sqrt() + 1.0, "{persons}");
+    // Ten persons add at most 10 * sqrt(3), about 17.3, to the count.
     let capped_plan = OperationPlan { max_records: 10, ..statistics.clone() };
     assert!(
         count(Unit::Person, &data, &capped_plan).unwrap() < 18.0,

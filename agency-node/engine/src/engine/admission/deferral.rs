@@ -43,8 +43,8 @@ pub(crate) struct Deferral {
 pub(crate) struct UnreadableVersion {
     pub(crate) version: String,
     pub(crate) retry_delay: Duration,
-    /// Time of the next retry. It is `None` until the engine first checks whether a retry is due. `retry_delay` starts
-    /// at that check, because the failed read may itself have taken longer than the delay.
+    /// Time of the next retry. It is `None` until the engine first checks whether a retry is due. `retry_delay` is
+    /// measured from that check, because the failed read may itself have taken longer than the delay.
     pub(crate) retry_at: Option<OffsetDateTime>,
 }
 

@@ -108,7 +108,7 @@ impl Engine {
             self.jobs.mark_latest(&hash);
             return self.answer_for_job(now, &hash, out);
         }
-        // An accepted query that is not running yields its slot to the next one.
+        // An accepted query that is not running yields its slot to the next query.
         if let Some(job) = &self.jobs.query
             && slot == Slot::Query
             && job.running.is_some()
@@ -157,8 +157,8 @@ impl Engine {
         self.consider_offer(now, offered, None, out);
     }
 
-    /// Keeps the oldest pending training offers, at most one for each slot, and refuses the rest as `Busy` so that they
-    /// are offered again later.
+    /// Keeps the pending training offers that come first in order of precedence, at most one for each slot, and refuses
+    /// the rest as `Busy` so that they are offered again later.
     ///
     /// One further offer stays if it waits only for its trainer. If that offer were refused, the node would start
     /// loading the model anew each time the offer is repeated, and would never accept the job.
@@ -557,7 +557,8 @@ impl Engine {
         }
     }
 
-    /// Records the job's maximum cost in the budget ledger, or that its cost is unbounded.
+    /// Records the job's maximum cost in the budget ledger, or, for a job without differential privacy, that its cost
+    /// is unbounded.
     fn reserve(&mut self, now: &Now, active: &ActiveJob) -> Result<Option<Entry>, BudgetError> {
         let (spec, job_hash) = (active.job.spec(), active.hash_hex());
         let dataset = &spec.dataset;

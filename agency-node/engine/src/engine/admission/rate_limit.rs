@@ -72,7 +72,7 @@ impl OfferLimiter {
         self.logged < MAX_EVENTS_PER_HOUR
     }
 
-    /// Returns whether the rate limit allows an event, and counts it as written or suppressed.
+    /// Returns whether the rate limit allows an event, and counts the event as written or suppressed.
     pub(crate) fn admit_event(&mut self, now: &Now) -> bool {
         let is_admitted = self.has_room(now);
         self.logged += u32::from(is_admitted);
@@ -110,6 +110,7 @@ impl OfferLimiter {
     }
 }
 
+/// Returns the text by which outcomes are compared: the refusal code and the message for the node's operator.
 fn outcome(deferral: &Deferral) -> String {
     format!("{}: {}", deferral.code, deferral.local)
 }

@@ -40,6 +40,7 @@ pub struct ActiveJob {
     pub(super) state: ModelState,
     /// Whether the job's initial state has arrived.
     pub(super) initial_state: InitialState,
+    /// The round certificate of `state`. `None` until this node has a certified state of this job.
     pub(super) certificate: Option<ResultQc>,
     pub(super) running: Option<RunningAttempt>,
     /// A model state that is arriving in chunks.
@@ -59,6 +60,7 @@ pub struct ActiveJob {
     /// The planned epsilon. `None` in privacy mode `none`, which adds no noise.
     pub(super) epsilon: Option<f64>,
     pub(super) checkpoints: CheckpointHistory,
+    /// The conditions that currently block the job, such as a violation of the current policy.
     pub(super) obstacles: BlockingConditions,
     /// The job's rank in the order in which nodes reserve privacy budget, from its latest offer. A lower rank goes
     /// first.

@@ -8,7 +8,7 @@
 //! nanoseconds are negligible beside the time of the commit's cryptography.
 //!
 //! In a round without noise, the pool instead caches the node's contribution vector until the round is over. This
-//! module is independent of records and masks.
+//! module neither reads records nor computes masks.
 
 use tributary_dp::{DiscreteGaussian, DpError, PreparedNoise, SecretRng};
 use tributary_job::{AttemptKind, Operation, OperationPlan};
@@ -177,7 +177,7 @@ mod tests {
         let failing_randomness = || Err(DpError::Randomness("no entropy".to_owned()));
         let statistics = operation(Operation::Statistics, 4);
         assert!(noise_pool.take(&statistics, failing_randomness).is_err());
-        // Noise that does not fit the operation is discarded.
+        // The noise for the training round was discarded, although sampling new noise failed.
         assert!(noise_pool.noise.is_none());
         assert!(
             noise_pool.take(&statistics.without_noise(), failing_randomness).unwrap().is_none()
@@ -217,6 +217,7 @@ mod tests {
         assert!(
             noise_pool.cached(&seed, "v2").is_none() && noise_pool.cached(&[8; 32], "v1").is_none()
         );
+        // The debug output must not reveal the vector.
         assert!(!format!("{noise_pool:?}").contains("[1, 2]"));
         noise_pool.drop_stale_vector(4);
         assert!(noise_pool.cached(&seed, "v1").is_none());

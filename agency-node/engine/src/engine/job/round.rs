@@ -60,6 +60,7 @@ impl RunningAttempt {
         format!("round {}, attempt {}: {}", self.round, self.attempt, self.protocol.phase())
     }
 
+    /// Returns the attempt's context if its vector is masked or uploaded, so that the upload can be resumed.
     pub(in crate::engine) fn resumable_upload(&self) -> Option<[u8; 32]> {
         let masked = matches!(self.protocol.phase(), NodePhase::Masked | NodePhase::Uploaded);
         masked.then(|| self.protocol.ctx().0)
@@ -378,6 +379,9 @@ impl ActiveJob {
                 // Use the actual row count: the declared count is in privacy units, each of which may have many rows.
                 let (spec, kind) =
                     (self.job.spec(), contribution::for_operation(operation.operation));
+                // If the round is padded to constant time, add up to `padded_rows` rows to the trainer's cache.
+                // `cached_rows` counts the leading rows that are cached, or all rows if the round is not padded or
+                // there is no cache.
                 let cached_rows = match kind.constant_time_rows(spec, operation, data.len() as u64)
                 {
                     padded_rows @ 1.. if setup.constant_time => cache
@@ -454,6 +458,8 @@ impl ActiveJob {
         out: &mut Vec<Output>,
     ) -> Result<Vec<NodeOutput>, AttemptFailure> {
         let (job_hash, dataset) = (self.hash_hex(), self.manifest().spec.dataset.clone());
+        // Store the table's fingerprint before the first charge that depends on its split into training and held-out
+        // records.
         if let Some(table) = self.pin_table() {
             out.push(Output::Persist(StateChange::HeldOut { job: job_hash.clone(), table }));
         }
@@ -541,18 +547,18 @@ impl ActiveJob {
         }
     }
 
-    /// Recomputes the state from the published sum and signs the result.
+    /// Recomputes the state from the published sum and signs the new state's hash.
     fn apply_sum(
         &mut self,
         sum: &Lanes,
         survivors: NodeSet,
     ) -> Result<Vec<NodeOutput>, AttemptFailure> {
         let Some(running) = &self.running else { return Ok(Vec::new()) };
-        let signed_sum = running.operation.from_lanes(sum);
+        let integer_sum = running.operation.from_lanes(sum);
         let summands = Summands { kind: running.attempt_kind, survivors: survivors.len() };
         let next_state = self
             .job
-            .apply(&self.state, &signed_sum, summands)
+            .apply(&self.state, &integer_sum, summands)
             .map_err(|e| AttemptFailure(ReportCode::StateMismatch, e.to_string()))?;
         if !next_state.is_finite() {
             let text =

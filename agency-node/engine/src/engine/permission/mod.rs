@@ -337,8 +337,7 @@ impl Engine {
     }
 
     /// Tells the aggregator that a job continues, with its source statement (the signed declaration of its dataset and
-    /// approval). If the job was paused or the statement changed, an audit event is written before the aggregator is
-    /// told.
+    /// approval). If the job was paused or the statement changed, an audit event is written before the reply is sent.
     fn continue_job(&mut self, hash: &[u8; 32], grounds: &ApprovalBasis, out: &mut Vec<Output>) {
         let Some(job) = self.jobs.get(hash) else { return };
         let source = self.sign_source_statement(job, grounds, out);
@@ -355,7 +354,7 @@ impl Engine {
         out.push(job.acceptance());
     }
 
-    /// Closes the job in the budget ledger and erases its keys; it is never accepted again.
+    /// Closes the job in the budget ledger and erases its keys; the job is never accepted again.
     pub(super) fn end_job_locally(
         &mut self,
         now: &Now,

@@ -25,8 +25,8 @@ impl Engine {
         let cost = job.cost.as_ref();
         let approval_check =
             ApprovalCheck { job: &job.job, epsilon: job.epsilon, cost, loaded_version: None };
-        let Ok(grounds) = self.check_approval(now, &approval_check) else { return };
-        let Some((_, version)) = grounds.approved_version() else { return };
+        let Ok(approval_basis) = self.check_approval(now, &approval_check) else { return };
+        let Some((_, version)) = approval_basis.approved_version() else { return };
         if version == job.dataset_version {
             return;
         }
@@ -43,6 +43,8 @@ impl Engine {
             job.obstacles.unreadable.as_mut().filter(|unreadable| unreadable.version == version);
         let mut retry_delay = FIRST_RETRY_DELAY;
         if let Some(unreadable) = earlier_failure {
+            // The delay starts at the first check after the failure, because the failed read may itself have taken
+            // longer than the delay.
             if time < *unreadable.retry_at.get_or_insert(time + unreadable.retry_delay) {
                 return;
             }
@@ -71,11 +73,11 @@ impl Engine {
                     format!("the dataset {dataset} has changed and cannot be reloaded: {refusal}");
                 let minutes = retry_delay.whole_minutes();
                 out.push(Output::Note(format!("{problem}; retrying in {minutes} min")));
-                let local = format!(
+                let status_message = format!(
                     "{problem}. The node retries automatically, at intervals that grow from a minute to an hour"
                 );
                 // `agency-node status` shows this as the reason why the job is paused.
-                self.pause_or_end_job(now, hash, &Deferral::unreadable(local), out);
+                self.pause_or_end_job(now, hash, &Deferral::unreadable(status_message), out);
             }
         }
     }

@@ -1,4 +1,6 @@
-//! Tests against an aggregator that requests too little noise for the survivors, or a second charge for a round.
+//! Tests against an aggregator that requests too little noise for the survivors, or a second privacy budget charge for
+//! a round. The noise of a `WholeCohort` attempt suffices only if no agency drops out, whereas that of a `Tolerant`
+//! attempt allows for dropouts.
 
 use std::collections::VecDeque;
 

@@ -48,6 +48,7 @@ fn a_forged_start_and_late_messages_do_not_end_a_pending_agreement() {
     let forger = Identity::generate().unwrap();
     let forged = EpochStart::new(federation.job.roster(), &forger, 3, 0, NodeSet::new(5));
     federation.deliver_message(0, &forged.into());
+    // A message with a different context represents a late message from an earlier key agreement.
     let late = EpochHellos { context: tributary_secagg::Digest::ZERO, hellos: Vec::new() };
     federation.deliver_message(0, &ServerMessage::EpochHellos(late));
     let older = federation.epoch_start(1);

@@ -121,6 +121,7 @@ fn briefly_unreadable_dataset_does_not_cause_a_refusal() {
     assert_ne!(federation.answer(0), JobDecision::Accepted);
     assert_eq!(federation.reconsider(0), []);
     *federation.versions[0].lock().unwrap() = original_version;
+    // Advance the clock by 10 seconds, past the first retry delay of 5 seconds.
     federation.time = Now("2026-01-01T00:00:10Z".into());
     let sent = federation.reconsider(0);
     let is_accepted = |reply: &JobReply| reply.answer == JobDecision::Accepted;
@@ -219,6 +220,7 @@ fn acceptance_is_persisted_once_despite_repeated_offers() {
     let before = federation.engines[0].ledger().status("d").unwrap();
     assert!(before.committed > 0.0);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
+    // The first persisted change is the fixture's registration of the dataset's budget.
     let [_, accepted] = federation.persisted[0].as_slice() else {
         panic!("expected exactly one persisted acceptance")
     };
@@ -329,6 +331,7 @@ fn unresumable_job_is_refused_and_blocks_training_until_it_ends() {
     let mut federation = Federation::new(JOB);
     let stored = StoredJob {
         manifest: federation.job.text().to_owned(),
+        // These bytes are not valid key epoch state, so the job cannot be resumed.
         epoch: Some(vec![1, 2, 3]),
         start: None,
         state: None,

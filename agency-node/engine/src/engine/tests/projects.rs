@@ -75,6 +75,7 @@ fn a_job_needs_the_project_and_its_own_approval() {
 
 #[test]
 fn job_outside_its_projects_bounds_is_refused_despite_approval() {
+    // The job has five agencies, so a charter for only these three does not cover it.
     let agencies = ["a", "b", "c"].map(str::to_owned).into();
     for other_charter in [
         Study { project: Some("other".into()), ..charter() },
@@ -199,6 +200,7 @@ fn project_epsilon_limit_covers_the_jobs_of_all_its_studies() {
         } else {
             assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::OutsideProject)
         }
+        // Either way, two jobs are now reserved: one earlier job and the new one, or the two earlier jobs.
         let ledger = fixture.federation.engines[0].ledger();
         assert_eq!(
             ledger.committed_by_study("d", &project_key("cardio")),

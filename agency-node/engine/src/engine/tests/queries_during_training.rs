@@ -92,6 +92,7 @@ fn start_query_attempt(federation: &mut Federation) {
     assert!(federation.engines[0].is_answering_query());
 }
 
+/// Changing a manifest's nonce makes a new job with the same settings.
 #[test]
 fn node_is_busy_only_if_the_slot_for_that_kind_of_job_is_taken() {
     let (mut federation, training_job) = with_training_and_query();
@@ -117,6 +118,7 @@ fn node_is_busy_only_if_the_slot_for_that_kind_of_job_is_taken() {
     assert_eq!(refusal_code_of(federation.answer(0)), Some(RefusalCode::Busy));
 }
 
+/// The first query is postponed: the nodes have accepted it, but a second query runs before it.
 #[test]
 fn postponed_query_can_end_while_another_is_running() {
     let (mut federation, training_job) = with_training_and_query();
@@ -201,6 +203,8 @@ fn jobs_that_end_uncharged_are_rate_limited() {
     // The hourly limit on jobs that end without a charge applies to queries and training jobs alike.
     for is_training_job in [false, true] {
         let mut federation = Federation::new(JOB);
+        // The limit counts the bytes that such jobs leave on disk. Start one byte below it, so that one more job
+        // exceeds it.
         let now = federation.time.clone();
         federation.engines[0]
             .offer_limiter
@@ -212,6 +216,7 @@ fn jobs_that_end_uncharged_are_rate_limited() {
         send_job_end(&mut federation, 0);
         federation.change(|manifest| manifest.nonce = "01".into());
         assert_eq!(refusal_code_of(federation.answer(0)), Some(RefusalCode::Busy));
+        // One hour later, the count is reset.
         federation.time = Now("2026-01-01T01:00:00Z".into());
         assert_eq!(federation.answer(0), JobDecision::Accepted);
     }
@@ -227,6 +232,7 @@ fn auto_accepted_query_has_a_single_audit_event() {
     };
     let mut federation = federation.accepted();
     start_query_attempt(&mut federation);
+    // A refused query, in contrast, has two audit events.
     federation.audits.clear();
     federation.change(|manifest| manifest.nonce = "01".into());
     assert_eq!(refusal_code_of(federation.answer(0)), Some(RefusalCode::Busy));

@@ -125,8 +125,8 @@ fn the_work_of_each_round_is_the_same_for_all_samples() {
                 "{capacity} {training_settings}"
             );
         }
-        // No round takes much more than twice the work that it would take without a cache, which is a padded sample of
-        // 256 rows.
+        // Without a cache, a round computes a padded sample of 256 rows. Filling the cache adds at most as many rows
+        // again, and the bound allows a margin of 32 rows.
         assert!(
             first_run.iter().all(|(rows, _)| (256..=2 * 256 + 32).contains(rows)),
             "{first_run:?}"
@@ -159,6 +159,7 @@ fn persons_with_rows_inside_and_outside_the_cache_are_padded_in_both() {
     // Each person has one of the first five rows, and one of the last five.
     let rows: String = (0..10).map(|row| format!("{row},{},p{}\n", row % 2, row % 5)).collect();
     let (data, _) = Dataset::read_tolerant(format!("x,y,who\n{rows}").as_bytes(), spec).unwrap();
+    // A stratum is a range of rows that is padded separately: the cached rows, or the uncached rows.
     for stratum in [0..5, 5..10] {
         let shared = SharedCache::new(Mutex::new((RecordCache::new(10), 0)));
         let inner = ReferenceTrainer::from_spec(model, spec);
@@ -167,7 +168,7 @@ fn persons_with_rows_inside_and_outside_the_cache_are_padded_in_both() {
         compute_padding((stratum, 200), job.plan().main(), &data, &mut trainer, &state, &mut rng)
             .unwrap();
         let (cache, lookups) = &*shared.lock().unwrap();
-        // All 200 padding rows were computed, from only five distinct rows, which is the size of the stratum.
+        // All 200 padding rows were computed, from only the five distinct rows of the stratum.
         assert_eq!((*lookups, cache.status().misses), (200, 5));
     }
 }

@@ -144,6 +144,8 @@ fn no_vector_is_sent_after_early_stopping() {
         let mut certified = CertifiedProgress::initial(&federation);
         certified.run_until(&mut federation, &epoch_facts, |_| false);
         assert!(federation.job.plan().stops_early(&certified.state));
+        // The plan has a statistics round and six pairs of training and evaluation rounds, so the second evaluation is
+        // the fifth round.
         assert!(certified.state.completed <= 5 && federation.job.plan().rounds == 13);
         let before: Vec<_> = (0..5).map(|i| charged_attempts(&federation, i)).collect();
         certified.run_round(&mut federation, &epoch_facts, 0, true);

@@ -314,7 +314,8 @@ fn a_job_waits_for_its_study_and_runs_as_soon_as_that_is_approved() {
     assert_eq!((&job.answer, study_reply.answer), (&JobDecision::Accepted, StudyAnswer::Approved));
     let ledger = fixture.federation.ledger_entries(0);
     assert_eq!(ledger.last().unwrap().body["study"], hash.as_str());
-    // A changed file invalidates the approval. The job pauses, and a steward is immediately notified about the study.
+    // A changed file invalidates the approval. The job pauses, and the node immediately reports to the aggregator that
+    // the study is pending again.
     *fixture.federation.versions[0].lock().unwrap() = Ok("v2".into());
     let sent = fixture.federation.reconsider(0);
     let [FromNode::JobReply(job), FromNode::StudyReply(study_reply)] = sent.as_slice() else {
@@ -364,6 +365,7 @@ fn jobs_cannot_exceed_their_studys_epsilon_limit() {
         (ledger, committed)
     };
     let epsilon = f64::midpoint(ledger_with_jobs("any", 2).1, ledger_with_jobs("any", 3).1);
+    // The limit allows two jobs but not three. `UnknownStudy` is also the code for a job that its study does not cover.
     for (earlier_jobs, accepted) in [(1, true), (2, false)] {
         let mut fixture = ConsentFixture::new();
         let limited_study = Study { epsilon, ..study("Delays") };

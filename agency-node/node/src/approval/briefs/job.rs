@@ -40,6 +40,7 @@ pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
         ),
         Section::new("What leaves this node").list(&brief.leaves),
         Section::new("Participating agencies").table(roster_table(&brief.roster)),
+        // `people` is the number of approvals that the job requires.
         approvals_section(&brief.approvals, brief.people, steward_refusal).warn(policy_refusal),
     ]
 }
@@ -195,9 +196,9 @@ fn roster_table(roster: &[RosterMember]) -> Table {
             "own" => Text::from("this agency"),
             "pinned" => Text::from("its key is pinned"),
             "unknown" => Text::strong("its key is not pinned here"),
-            other => Text::from_markdown(format!(
+            pinned_fingerprint => Text::from_markdown(format!(
                 "**another key is pinned:** {}",
-                escape_markdown(other)
+                escape_markdown(pinned_fingerprint)
             )),
         };
         [Text::from(&member.agency), Text::from(&member.fingerprint), pin_status]

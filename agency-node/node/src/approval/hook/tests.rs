@@ -173,6 +173,7 @@ async fn hook_is_retried_until_it_succeeds_once() {
     while !storage.jobs_not_notified().await.unwrap().is_empty() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+    // After a successful call, neither another notification nor a restart calls the program again.
     hook.notify();
     drop(hook);
     let _third = Hook::new(&script("exit 0"), &storage);

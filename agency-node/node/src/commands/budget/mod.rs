@@ -89,7 +89,7 @@ pub enum Budget {
 
 /// The repair method.
 #[derive(Debug, clap::Args)]
-// The group needs its own name, because the command's arguments already form a group.
+// The group needs its own name, because the command's arguments already form a clap group named `Recover`.
 #[group(id = "how", required = true, multiple = false)]
 pub struct Recover {
     /// Restore the missing entries from this file, which must be the newest output of `budget export`.

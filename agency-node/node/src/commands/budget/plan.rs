@@ -1,4 +1,4 @@
-//! The `agency-node budget plan` command, which forecasts what still fits a dataset's budget.
+//! The `agency-node budget plan` command, which forecasts whether a job fits a dataset's remaining privacy budget.
 //!
 //! The command only reads the budget ledger. It derives a job's plan in the same way as for a job that the aggregator
 //! offers. Deriving a plan needs no cryptographic keys.
@@ -19,7 +19,7 @@ use crate::budget_ledger::{
 };
 use crate::commands::DataDirArg;
 
-/// The assumed record count of each agency. The cost does not depend on it.
+/// The assumed record count of each agency. The privacy cost does not depend on this count.
 const ASSUMED_RECORDS: u64 = 10_000;
 
 /// Arguments of `budget plan`.

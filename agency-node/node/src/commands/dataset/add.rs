@@ -214,10 +214,10 @@ pub(super) async fn register_dataset(
     if registered != datasets_before_lock {
         copies = duplicates::duplicates_of(path, &content_hash, &registered);
     }
-    for (other, relation) in copies {
+    for (other, duplicate_kind) in copies {
         if !would_share(&ledger, budget, &other.name) {
             bail!(
-                "{} {relation}, as {}: a table can have only one budget. To register the table under a second name, use \
+                "{} {duplicate_kind}, as {}: a table can have only one budget. To register the table under a second name, use \
                  --shares-budget-with {}",
                 row.path,
                 other.name,

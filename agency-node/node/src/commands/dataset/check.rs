@@ -113,7 +113,7 @@ pub(super) async fn replace_mapping(
     Ok(())
 }
 
-/// Detects a registered dataset's file format again, keeping the part of the mapping that its owner wrote.
+/// Detects a registered dataset's file format again, keeping the part of the mapping that the dataset's owner wrote.
 pub(super) async fn redetect(dir: &DataDir, name: &str) -> anyhow::Result<()> {
     let before = find_dataset(&dir.storage().await?.datasets().await?, name)?.clone();
     let (_, owner_mapping) = super::format_detection::owner_settings(&before.source);
@@ -304,6 +304,7 @@ mod tests {
         let [row] = registered(&table, Source::default());
         dir.storage().await.unwrap().add_dataset(&row, None).await.unwrap();
         std::fs::write(&file, "[columns.x]\nfrom = \"wert\"").unwrap();
+        // The second call changes nothing, so it must add no audit event.
         for _ in 0..2 {
             replace_mapping(&dir, "d", Some(&file)).await.unwrap();
         }
@@ -345,12 +346,14 @@ mod tests {
             let range = records.column_contents(&["x".to_owned()]).unwrap()[0].range;
             (range, format_changes::warnings("d", &records, Extent::FirstRows).concat())
         };
+        // The file changes to decimal commas. `1.234` is read as 1234 only after the format is detected again.
         std::fs::write(&table, "wert;y\n1,5;0\n2,5;0\n1.234;0\n").unwrap();
         let (range, warning) = range_and_warning().await;
         assert_eq!(range, Some((1.234, 2.5)));
         assert!(warning.contains("`agency-node dataset map d --redetect`"), "{warning}");
         redetect(&dir, "d").await.unwrap();
         assert_eq!(range_and_warning().await, (Some((1.5, 1234.0)), String::new()));
+        // `1,234` alone is ambiguous: the comma may be a decimal mark or a thousands separator.
         std::fs::write(&table, "wert;y\n1,234;0\n").unwrap();
         let error = format!("{:#}", redetect(&dir, "d").await.unwrap_err());
         assert!(
@@ -384,6 +387,7 @@ mod tests {
         else {
             panic!("{events:?}")
         };
+        // Each event starts from the dataset version with which the previous event ended.
         assert!((old_version, new_version) == (first, before) && last != before, "{events:?}");
     }
 }

@@ -66,6 +66,7 @@ mod tests {
                 DatasetRow { name: "d".into(), path, declared_records: 9, content: None, source };
             bound_warnings(&data, &row.records().unwrap()).unwrap()
         };
+        // The job's bounds for `x` are 0 and 10.
         let found = warnings("x,y\n0,0\n10,1\n");
         assert!(found.len() == 1 && found[0].contains("\"x\": the job's max = 10 "), "{found:?}");
         assert!(warnings("x,y\n0,0\n9,1\n").is_empty());

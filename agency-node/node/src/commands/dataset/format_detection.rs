@@ -221,11 +221,11 @@ mod tests {
             let records = Records::new(path.clone(), Kind::File, Some(mapping)).unwrap();
             encoding_warning(&records.survey().unwrap()).unwrap_or_default()
         };
-        let windows = &b"x;y\nM\xfcller;1\nGro\xdf;2\n"[..];
-        let problem = warning_for(windows, "");
+        let windows_1252_table = &b"x;y\nM\xfcller;1\nGro\xdf;2\n"[..];
+        let problem = warning_for(windows_1252_table, "");
         assert!(problem.starts_with("EVERY row"), "{problem}");
         assert!(problem.contains("encoding = \"windows-1252\" under [file]"), "{problem}");
-        assert_eq!(warning_for(windows, "[file]\nencoding = \"windows-1252\""), "");
+        assert_eq!(warning_for(windows_1252_table, "[file]\nencoding = \"windows-1252\""), "");
         assert!(
             warning_for(b"x;y\nM\xfcller;1\nMaier;2\n", "").starts_with("1 rows, the first at")
         );
@@ -299,6 +299,7 @@ mod tests {
         assert_eq!(mapping.column_formats().len(), 2);
         let records = Records::new(path.clone(), Kind::File, Some(&text)).unwrap();
         assert_eq!(records.check().unwrap(), 3);
+        // Every setting was detected: the owner gave neither a file format nor a mapping.
         assert_eq!(owner_settings(&source), ("", ""));
         // Formats are detected in the same way for JSON lines.
         let lines = dir.path().join("t.jsonl");

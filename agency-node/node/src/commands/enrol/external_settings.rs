@@ -31,7 +31,8 @@ impl ExternalSettings {
         Ok(Self { path: path.to_owned(), text })
     }
 
-    /// Returns the configuration as it will be after enrolment, with a placeholder name and key.
+    /// Returns the configuration as it will be after enrolment, with placeholders for the agency's name and the
+    /// aggregator's signing key.
     pub(crate) fn check(&self, aggregator: &str) -> anyhow::Result<Config> {
         let placeholder_key = Identity::generate()?.verifying_key().to_string();
         Ok(self.merge([aggregator, "", &placeholder_key])?.1)

@@ -106,8 +106,8 @@ pub(super) fn display_text(text: &str) -> String {
     printable(&text.chars().take(MAX_CELL_CHARS).collect::<String>())
 }
 
-/// Returns at least one band edge: approximate quantiles, rounded to two significant digits, or to more if that would
-/// merge distinct quantiles, as it would for years.
+/// Returns at least one band edge: approximate quantiles, rounded to two significant digits, or to more digits if two
+/// digits would merge distinct quantiles, as in a column of calendar years.
 fn edges(numbers: &[f64]) -> Vec<f64> {
     let mut sorted: Vec<f64> =
         numbers.iter().copied().filter(|number| number.is_finite()).collect();

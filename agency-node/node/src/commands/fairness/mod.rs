@@ -78,30 +78,30 @@ async fn build_report(
         format!("dataset {}, which the job used, is no longer registered here", spec.dataset)
     })?;
     let table = registered.records().map_err(anyhow::Error::msg)?;
-    let (mut columns, mut lines) =
+    let (mut columns, mut line_numbers) =
         (group_columns.iter().map(|name| Column::new(name)).collect::<Vec<_>>(), Vec::new());
     let loaded = table.load_with_extra_columns(&spec.data, group_columns, |row| {
-        lines.push(row.line());
+        line_numbers.push(row.line());
         columns.iter_mut().enumerate().for_each(|(at, column)| column.push(row, at));
     });
     let (data, _) = loaded.with_context(|| registered.path.clone())?;
     let agency = dir.config()?.agency;
-    let change = estimate.agencies.iter().find(|agency_effect| agency_effect.agency == agency);
-    let change = change.and_then(|agency_effect| agency_effect.change);
+    let gap_change = estimate.agencies.iter().find(|agency_effect| agency_effect.agency == agency);
+    let gap_change = gap_change.and_then(|agency_effect| agency_effect.change);
     let scores = score_records(&job, &state, &data).map_err(anyhow::Error::msg)?;
-    let effects = record_effects((&job, &state), &scores, change.is_some())?;
+    let effects = record_effects((&job, &state), &scores, gap_change.is_some())?;
     let categories: Vec<ColumnCategories> = columns.into_iter().map(Column::finish).collect();
     let trained_version = lineage::last_dataset_version(&storage, &row.job).await?;
     let current_version = VersionTracker::for_dataset(registered, &storage.salt().await?).current();
     Ok(Report {
         job: row.job,
         name: spec.name.clone(),
-        change,
+        change: gap_change,
         records: scores.len() as u64,
         has_changed: trained_version
             .is_some_and(|trained_version| current_version != Ok(trained_version)),
         kinds: CategoryEffect::aggregate(&categories, &effects),
-        singles: RecordEffect::top(top, &categories, &effects, &lines),
+        singles: RecordEffect::top(top, &categories, &effects, &line_numbers),
         columns: group_columns.to_vec(),
         gap: estimate.into(),
     })
@@ -156,8 +156,9 @@ fn record_effects(
         .mean_score(state)
         .context("no agency's effect on the gap can be distinguished from noise")?;
     let (mean, mut total_weight) = mean_and_weight;
-    let planned = job.plan().releases().find(|planned| planned.operation.is_by_agency());
-    let sampling_rate = planned.map_or(1.0, |planned| planned.sampling_rate());
+    // The attribution round is the one whose sum contains per-agency values.
+    let attribution_plan = job.plan().releases().find(|attribution_plan| attribution_plan.operation.is_by_agency());
+    let sampling_rate = attribution_plan.map_or(1.0, |attribution_plan| attribution_plan.sampling_rate());
     let own_weight = sampling_rate * scores.iter().map(|influence| influence.weight).sum::<f64>();
     if !is_included {
         total_weight += own_weight;

@@ -67,6 +67,8 @@ async fn category_effects_sum_to_the_published_effect() {
     assert_eq!((labels.len(), top_two), (4, ["sex f, y 0", "sex m, y 1"]), "{labels:?}");
     let records: u64 = report.kinds.iter().map(|kind| kind.records).sum();
     assert_eq!((records, report.singles.len()), (report.records, 3));
+    // `singles` holds the individual records whose removal would shrink the gap most. The table's 400 records are on
+    // lines 2 to 401, after the header.
     assert!(
         report.singles.iter().all(|record| (2..=401).contains(&record.line) && record.change < 0.0)
     );
@@ -77,7 +79,7 @@ async fn category_effects_sum_to_the_published_effect() {
         assert!(text.contains(expected_text), "{expected_text:?} is not in\n{text}");
     }
     let persons = records_by(&dir, &hash, "who").await.unwrap();
-    // A person whose records are all held out from training has no category, so there may be fewer than 100.
+    // The table has 100 persons, but a person whose records are all held out from training has no category.
     assert!((80..=100).contains(&persons.kinds.len()), "expected one category per person");
     let error = format!("{:#}", records_by(&dir, &hash, "town").await.unwrap_err());
     assert!(error.contains("no column \"town\""), "{error}");

@@ -41,6 +41,7 @@ pub(super) struct JobPeriod {
     /// The source statement, in which the agency signed the dataset version, card and approval that it used. Absent in
     /// logs of earlier software versions.
     pub(super) statement: Option<SourceStatement>,
+    /// The number of distinct rounds in which at least one attempt was charged to the privacy budget.
     pub(super) rounds_charged: usize,
     pub(super) attempts_charged: u32,
     /// The time at which the log first records that `dataset_version` was replaced by another version.
@@ -135,7 +136,8 @@ impl RecordedJob {
         }
     }
 
-    /// Starts a new period, unless it repeats the current one after a restart.
+    /// Starts a new period, unless its dataset version and source statement equal those of the current period, as after
+    /// a node restart.
     fn start_period(
         &mut self,
         from: String,

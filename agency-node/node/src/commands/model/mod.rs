@@ -226,12 +226,14 @@ mod tests {
                 |state: &ModelState| fairness_warning(&federation.job, state).unwrap_or_default();
             [warning_at(&states[1]), warning_at(states.last().unwrap())]
         };
+        // The feature is independent of sex in the first table, whose model passes the gate, and correlated with sex in
+        // the second.
         let ([early, fair], [_, unfair]) =
             (warnings_for(Table::Independent), warnings_for(Table::Correlated));
         assert!(early.contains("has not been checked") && fair.is_empty(), "{early} {fair}");
         assert!(unfair.contains("did not pass its job's fairness gate"), "{unfair}");
-        let plain = Federation::new(JOB).job;
-        assert_eq!(fairness_warning(&plain, &plain.initial_state()), None);
+        let job_without_gate = Federation::new(JOB).job;
+        assert_eq!(fairness_warning(&job_without_gate, &job_without_gate.initial_state()), None);
     }
 
     /// The exported file contains all tensors and is readable only by its owner.

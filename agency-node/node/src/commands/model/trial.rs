@@ -38,6 +38,7 @@ pub struct Options {
 
 /// The results of a trial with one configuration.
 struct Measurement {
+    /// A description of the trainer and of the device on which it runs.
     runtime: String,
     loading_seconds: f64,
     seconds_per_record: f64,
@@ -131,8 +132,8 @@ fn compare_with_cpu(
     }
     let expected = measure(job, &reference, policy, 0).context("on the CPU")?.gradient;
     let sum_of_squares = |values: &mut dyn Iterator<Item = f64>| values.map(|v| v * v).sum::<f64>();
-    let difference = sum_of_squares(&mut gradient.iter().zip(&expected).map(|(a, b)| a - b));
-    let relative_error = (difference / sum_of_squares(&mut expected.iter().copied())).sqrt();
+    let squared_distance = sum_of_squares(&mut gradient.iter().zip(&expected).map(|(a, b)| a - b));
+    let relative_error = (squared_distance / sum_of_squares(&mut expected.iter().copied())).sqrt();
     println!(
         "\n\
          A record's gradient differs by {relative_error:.1e} (relative L2 norm) from the gradient computed on one CPU \
@@ -227,8 +228,8 @@ fn time_gradients(
 }
 
 /// Returns a synthetic row that fills the model's input: features in `[0, 1)`, or tokens. If the job has prompts or
-/// conversations, the row's first half is marked as input-only tokens. If it has pairs of texts, the row's second half
-/// is.
+/// conversations, the row's first half is marked as input-only tokens, which the model reads but does not predict. If
+/// the job has pairs of texts, the row's second half is marked in that way.
 fn synthetic_row(data: &DataSpec, row: usize) -> Vec<f32> {
     let width = data.input_width();
     let value = |position: usize| {

@@ -1,4 +1,5 @@
-//! Drafts, signs and stores a steward's approval of a job or study. The caller supplies the function that validates it.
+//! Drafts, signs and stores a steward's approval of a job or study. The caller supplies the function that validates the
+//! approval.
 
 use anyhow::{Context, bail};
 use time::format_description::well_known::Rfc3339;
@@ -170,6 +171,7 @@ pub(super) async fn store(
     context.ensure_no_new_refusal(hash).await?;
     context.record(&event, Change::Decide { job: hash, decision: &decision }).await?;
     if needs_more_approvals {
+        // Storing a decision clears the mark that the request needs a steward, so set that mark again.
         context.storage.mark_steward_asked(hash).await?;
     }
     Ok(note)

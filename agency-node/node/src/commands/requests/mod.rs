@@ -1,7 +1,8 @@
 //! The `agency-node study` commands, which list, approve and deny the jobs and studies that need a data steward's
 //! approval. A study is a data access request that covers several jobs.
 //!
-//! The commands work while the daemon runs, because it reloads the decisions once a second and before every round.
+//! The commands work while the daemon runs, because the daemon reloads the decisions once a second and before every
+//! round.
 
 pub(crate) mod approval;
 pub(crate) mod decide;
@@ -204,7 +205,7 @@ async fn refuse(
     Ok(())
 }
 
-/// Lists pending and approved jobs and studies, or all known ones, oldest first.
+/// Lists pending and approved jobs and studies, or all known ones if `all` is set, oldest first.
 pub(crate) async fn list_requests(
     context: &CommandContext,
     all: bool,

@@ -1,4 +1,5 @@
-//! Tests with real files that valid approvals are stored and invalid ones are not.
+//! Tests with real files that valid approvals are stored and invalid ones are not, and tests the briefs that stewards
+//! review. The last argument of `record_refusal` is true to revoke an approval and false to deny a request.
 
 use tributary_secagg::Identity;
 
@@ -102,6 +103,7 @@ async fn invalid_approvals_are_not_stored() {
     let unregistered_key =
         StewardKey { name: "jane".into(), identity: Identity::generate().unwrap() };
     assert_refused(&unregistered_key, days(30), None, "registered key of jane").await;
+    // `POLICY` assigns no dataset to joe, and limits approvals to 40 days.
     assert_refused(&joe, days(30), None, "may not approve").await;
     assert_refused(&jane, days(41), None, "40 days").await;
     assert_refused(&jane, days(30), Some("another"), "review the request again").await;
@@ -177,6 +179,7 @@ async fn brief_shows_computation_data_cost_and_unpinned_keys() {
         assert!(text.contains(expected_text), "{expected_text:?} is not in\n{text}");
     }
     let json = serde_json::to_value(context.brief(&job)).unwrap();
+    // The brief states one epsilon for each of four adversaries.
     assert_eq!(json["privacy"]["epsilon"].as_array().unwrap().len(), 4);
     assert_eq!(json["roster"][1]["pin"], "unknown");
 }
@@ -266,9 +269,9 @@ async fn listed_query_summary_has_no_control_characters() {
     let (_root, dir, _) =
         node_with_pending_job_from(&queries::QUERY_JOB.replace("\"1\"", "\"a\\u009b2Jb\"")).await;
     let rows = list_requests(&context(&dir).await, true).await.unwrap();
-    let asks = rows[0].asks.as_ref().unwrap();
-    assert!(asks.starts_with("Of all rows, for each y (0, ") && asks.contains("number of rows"));
-    assert!(!asks.contains(char::is_control), "{asks:?}");
+    let query_summary = rows[0].asks.as_ref().unwrap();
+    assert!(query_summary.starts_with("Of all rows, for each y (0, ") && query_summary.contains("number of rows"));
+    assert!(!query_summary.contains(char::is_control), "{query_summary:?}");
     let (_root, dir, _) = node_with_pending_job().await;
     assert_eq!(list_requests(&context(&dir).await, true).await.unwrap()[0].asks, None);
 }

@@ -186,7 +186,7 @@ impl Steps {
         let dataset = self.register_dataset(dir, table_location).await?;
         self.write_policy(dir).await?;
         let context = CommandContext::load_quietly(dir).await?;
-        // When resuming an interrupted run, take the steward's name from the policy that it wrote.
+        // When resuming an interrupted run, take the steward's name from the policy that the interrupted run wrote.
         let policy_stewards = context.policy.approval.stewards.keys();
         let has_steward = policy_stewards.clone().any(|name| context.consent.is_registered(name));
         let steward_name = self

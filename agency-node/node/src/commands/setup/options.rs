@@ -1,4 +1,4 @@
-//! The answers that `agency-node setup` takes from its options or from a file.
+//! The answers to the prompts of `agency-node setup` that are given in advance, as options or in a TOML file.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::commands::policy::preset::Preset;
 
-// The keys of the file are the names of the options, with underscores.
+// The keys of the TOML file are the names of the options, with underscores instead of hyphens.
 #[derive(Debug, Default, clap::Args, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Answers {

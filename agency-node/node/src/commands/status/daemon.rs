@@ -1,7 +1,7 @@
 //! Determines from another process whether the daemon is running and connected, and implements `agency-node health`.
 //!
-//! This module opens no database or connection. The lock shows whether the daemon runs, and its status file gives the
-//! rest.
+//! This module opens no database or connection. The data directory's lock shows whether the daemon runs, and the
+//! daemon's status file supplies all other details.
 
 use anyhow::bail;
 

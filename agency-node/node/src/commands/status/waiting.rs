@@ -20,6 +20,7 @@ pub(crate) struct PendingRequest {
     pub(crate) job: String,
     pub(crate) name: String,
     pub(crate) dataset: String,
+    /// The time at which the job or study was first offered to this node.
     first_seen: String,
     /// Whether a data steward has yet to decide.
     pub(crate) for_steward: bool,

@@ -20,6 +20,7 @@ fn spec() -> DataSpec {
 fn a_registered_table_is_read_through_its_mapping() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("t.jsonl");
+    // Rows 1 and 2 are usable. Row 3 has a label that the mapping lacks, and row 4 is not a JSON object.
     let text = "{\"Wert\":2,\"krank\":\"ja\"}\n{\"Wert\":\"NA\",\"krank\":\"nein\"}\n{\"Wert\":\"?\",\"krank\":\"weiß nicht\"}\n7\n";
     std::fs::write(&path, text).unwrap();
     let source = Source { kind: String::new(), mapping: Some(MAPPING.into()) };

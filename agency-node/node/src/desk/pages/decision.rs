@@ -177,7 +177,7 @@ fn signer(
         return Err(html! {
             p {
                 "Approval requires the steward's key. Open the desk with " code { "agency-node desk --key FILE" }
-                ", or approve it in a terminal: "
+                ", or approve the request in a terminal: "
                 code { "agency-node study approve " (short) " --key FILE" }
             }
         });
@@ -482,8 +482,8 @@ async fn ask_for_passkey(
     Ok(PageContent::new("Confirm your approval", main))
 }
 
-/// Submits an approval that a passkey signed. `before` is the digest of the request's last refusal when the steward
-/// viewed it.
+/// Submits an approval that a passkey signed. `before` is the digest of the request's last refusal at the time when the
+/// steward viewed the request.
 pub(super) async fn submit(
     desk_request: &DeskRequest,
     (hash, before): (&str, &str),

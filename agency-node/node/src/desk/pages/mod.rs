@@ -49,6 +49,7 @@ mod tests {
 
     #[test]
     fn study_show_hint_is_removed_from_waiting_reasons() {
+        // An empty `expected` means that the reason must stay unchanged.
         for (why, expected) in [
             (
                 "awaiting approval by jane: `agency-node study show 77ab`",

@@ -59,7 +59,7 @@ fn row(state: &RequestStatus) -> Vec<Markup> {
     vec![
         html! {
             a href={ "/requests/" (hash) } { (kind) (state.name) }
-            @if let Some(asks) = &state.asks { p.note { (asks) } }
+            @if let Some(query_description) = &state.asks { p.note { (query_description) } }
         },
         html! { (state.dataset) },
         html! { (state.state) },

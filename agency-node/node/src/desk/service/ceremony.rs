@@ -19,7 +19,7 @@ const MAX_WAITING: usize = 8;
 
 /// The action that a ceremony confirms.
 pub enum Purpose {
-    /// A new passkey.
+    /// The registration of a new passkey.
     Creation,
     /// Lets the steward check jobs and dataset cards against the agency's data for the rest of the session.
     Unlock {

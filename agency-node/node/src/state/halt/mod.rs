@@ -71,8 +71,9 @@ impl Halt {
                         return None;
                     }
                 }
-                // No ledger was reported. Limit the resolution to length 0, so that it excuses no unknown ledger.
-                // `check` still accepts the absorbed ledger, because that ledger's heads are stored.
+                // No ledger was reported. Limit the resolution to length 0, so that any unknown ledger that is reported
+                // later causes a new halt. `check` still accepts the absorbed ledger, because that ledger's heads are
+                // stored.
                 None => entries = entries.or(Some(0)),
             }
         }

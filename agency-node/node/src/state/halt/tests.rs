@@ -1,6 +1,6 @@
 //! The aggregator reports the budget ledger that it last saw from a node. These tests check which reported ledgers make
-//! the node halt (refuse to connect), and which ones it accepts after an operator has resolved the halt. A mark is a
-//! ledger's length with a salted hash of its head.
+//! the node halt (refuse to connect), and which ones it accepts after an operator has resolved the halt. To absorb
+//! another ledger is to add its spending to the node's own. A mark is a ledger's length with a salted hash of its head.
 
 use super::*;
 use crate::fixtures::enrolled_data_dir;
@@ -115,7 +115,7 @@ async fn replaced_node_resumes_only_after_absorbing_all_spending() {
     assert!(resolve(&fixture.storage, Some(&other[..7])).await.unwrap());
     assert!(
         fixture.check(fixture.mark(&other)).await.is_some(),
-        "the other copy has spent more since it was absorbed"
+        "the other copy has spent more since its ledger was absorbed"
     );
     fixture.storage.set_halt(Some(&replaced())).await.unwrap();
     assert!(resolve(&fixture.storage, Some(&other)).await.unwrap());
@@ -132,6 +132,7 @@ fn head_updates_are_sent_only_after_the_ledger_check_and_some_spending() {
     assert_eq!(reported_head.start_session(&ledger).unwrap().entries, 1);
     reported_head.mark_checked();
     assert_eq!(reported_head.next_update(&ledger), None);
+    // A write-off treats every budget as spent, so it counts as spending.
     ledger.write_off(&Head::default(), at, &identity).unwrap();
     assert_eq!(reported_head.next_update(&ledger).unwrap().entries, 2);
     assert_eq!(reported_head.next_update(&ledger), None);

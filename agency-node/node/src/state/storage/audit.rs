@@ -17,7 +17,7 @@ use crate::state::audit::head::{HeadError, HeadFile};
 use crate::state::ledger_head::head_after;
 
 impl Storage {
-    /// Appends an audit event and applies a change in the same transaction.
+    /// Appends an audit event with the timestamp `at`, and applies a change in the same transaction.
     ///
     /// # Errors
     /// Fails if the write fails, the log does not match its head file, or there is no signing key.
@@ -90,7 +90,8 @@ impl Storage {
         checked_head(&mut connection, &self.audit_head).await.map(drop)
     }
 
-    /// Records a gap in a log with lost entries, so that appending can resume. Returns the head that was lost.
+    /// Records a gap in a log with lost entries, so that appending can resume. Returns the head from before the loss,
+    /// or the head of an empty log if the head file is missing.
     ///
     /// # Errors
     /// Fails if the log is complete, or the entry cannot be written.
@@ -115,7 +116,7 @@ impl Storage {
     }
 }
 
-/// Holds the lock while entries are appended in one transaction.
+/// Holds the audit log's file lock while entries are appended in one transaction.
 pub(super) struct Appender<'a> {
     signer: &'a Identity,
     file: &'a HeadFile,
@@ -356,7 +357,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn versions_of_datasets_are_found_without_the_lines_about_rounds() {
+    async fn dataset_versions_are_found_without_loading_round_events() {
         let (_root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         for n in 0..6 {
@@ -366,6 +367,7 @@ mod tests {
             storage.record(AT, &next, Change::None).await.unwrap();
         }
         let lines = storage.audit_lines_with(&[audit::DATASET_EVENT_MARKER]).await.unwrap();
+        // Events 1 and 4 change the dataset, and event 4 sets its version to "5".
         assert_eq!((lines.len(), &audit::dataset_versions(&lines).unwrap()["d"][..]), (2, "5"));
         let search_texts = [audit::DATASET_EVENT_MARKER, "\"round\":3"];
         assert_eq!(storage.audit_lines_with(&search_texts).await.unwrap().len(), 3);
@@ -381,7 +383,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_signature_is_verified_once_and_a_later_change_is_still_seen() {
+    async fn each_signature_is_verified_once_and_later_tampering_is_detected() {
         let (_root, dir) = enrolled_data_dir();
         let (storage, key) =
             (dir.storage().await.unwrap(), dir.identity().unwrap().verifying_key());

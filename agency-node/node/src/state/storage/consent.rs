@@ -27,7 +27,7 @@ pub enum Change<'a> {
     RemovePasskey(&'a str),
     /// A peer's key is pinned.
     Pin(&'a PeerRow),
-    /// A peer's key is not pinned any more.
+    /// A peer's key is unpinned.
     Unpin(&'a str),
     /// A decision about a job or study is stored.
     Decide {
@@ -114,7 +114,8 @@ pub(super) async fn apply(
         Change::Decide { job, decision } => {
             let text = serde_json::to_string(decision);
             let text = text.map_err(|e| StorageError::Corrupt(e.to_string()))?;
-            // Clear the `asked` flag, so that the node can ask again once an approval expires.
+            // Clear the `asked` flag, so that the node can ask a data steward for a new decision once an approval
+            // expires.
             for clear_pending_flag in [
                 "UPDATE request SET asked = 0 WHERE job = ?",
                 "UPDATE study SET asked = 0 WHERE hash = ?",

@@ -1,5 +1,5 @@
-//! Stores the halt: the reason why the node refuses to connect, such as an outdated budget ledger. It is one row that
-//! survives retries and restarts.
+//! Stores the halt: the reason why the node refuses to connect, such as an outdated budget ledger. The halt is one
+//! database row that survives retries and restarts.
 //!
 //! Also stores the heads of absorbed budget ledgers: other copies whose charges have been merged into this node's
 //! ledger. Those heads are in the table `counted`, and cause no halt if the aggregator reports them.

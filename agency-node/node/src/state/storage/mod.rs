@@ -182,6 +182,8 @@ impl Storage {
             let state = read_chunked(&mut transaction, (&job, STATE), row.try_get(2)?).await?;
             let certificate: Option<Vec<u8>> = row.try_get(3)?;
             let (epoch, restart): (Option<i64>, Option<i64>) = (row.try_get(4)?, row.try_get(5)?);
+            // `answered` is the number and restart count of the latest key epoch whose start message this node
+            // answered.
             let answered = match (epoch.map(u32::try_from), restart.map(u8::try_from)) {
                 (Some(Ok(epoch)), Some(Ok(restart))) => Some((epoch, restart)),
                 (None, None) => None,

@@ -7,8 +7,8 @@ use tributary_wire::limits::MAX_WAITING_JOBS;
 use super::{Storage, StorageError};
 
 impl Storage {
-    /// Marks a job or study (hex hash) as needing a steward, and returns whether it was unmarked before. A decision
-    /// clears the mark, so this returns `true` again after an approval expires, and the hook runs again.
+    /// Marks a job or study (hex hash) as needing a steward's decision, and returns whether it was unmarked before. A
+    /// decision clears the mark, so this returns `true` again after an approval expires, and the hook runs again.
     ///
     /// # Errors
     /// Fails on database errors.
@@ -172,8 +172,8 @@ mod tests {
         assert_eq!(storage.count_pending_jobs().await.unwrap(), 0);
     }
 
-    /// After the commit, the node writes the budget ledger's head file. It may be killed before that write, or the
-    /// write may fail, and the request must be closed nevertheless.
+    /// After the commit, the node writes the budget ledger's head file. The node may be killed before that write, or
+    /// the write may fail, and the request must be closed nevertheless.
     #[tokio::test]
     async fn ending_a_job_closes_its_request_in_the_same_transaction() {
         let dir = tempfile::tempdir().unwrap();

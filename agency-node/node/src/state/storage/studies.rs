@@ -1,7 +1,8 @@
 //! Stores the studies (data access requests) that were offered to this node, and tracks which are pending. Each is
 //! stored as text, which `tributary_job::catalogue` interprets.
 //!
-//! Decisions about studies share a table with decisions about jobs.
+//! Decisions about studies share the table `decision` with decisions about jobs, so its column `job` may hold a study's
+//! hash.
 
 use std::collections::BTreeMap;
 
@@ -80,7 +81,8 @@ impl Storage {
         Ok(self.studies().await?.into_iter().filter_map(known).collect())
     }
 
-    /// Returns the hash and text of each pending study for which the notification hook has not run, oldest first.
+    /// Returns the hash and text of each pending study for which the notification hook has not run (`told = 0`), oldest
+    /// first.
     ///
     /// # Errors
     /// Fails on database errors.
@@ -220,6 +222,6 @@ mod tests {
         assert_eq!(hashes(&storage).await, ["a", "b", "c", "d"]);
         offer(&storage, "e", "2026-02-01", "2026-01-03T00:00:00Z").await;
         assert_eq!(hashes(&storage).await, ["b", "d", "e"]);
-        assert!(storage.consent().await.unwrap().studies.is_empty(), "no study has valid text");
+        assert!(storage.consent().await.unwrap().studies.is_empty(), "the placeholder text that `offer` stores is not a valid study");
     }
 }

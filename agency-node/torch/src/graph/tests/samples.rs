@@ -59,6 +59,8 @@ impl Sample {
             let probabilities = trainer.predict(&self.parameters, rows).unwrap();
             return probabilities.into_iter().map(f64::from).collect();
         }
+        // Regression reuses the language-model interface: `tokens` counts a row's target values, and `nats` is the sum
+        // of their squared errors.
         let losses = trainer.window_losses(&self.parameters, rows).unwrap();
         assert!(losses.iter().all(|loss| loss.tokens as usize == trainer.window_tokens()));
         losses.iter().map(|loss| loss.nats / loss.tokens as f64).collect()
@@ -130,7 +132,7 @@ fn every_step_keeps_rows_independent() {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = Interpreter::new(&mut parameters, &sample.model).unwrap();
         parameters.set_flat(&sample.parameters).unwrap();
-        let found = probe_independence(&network, &parameters, &tensors, 8).unwrap();
-        assert!(found.of_other_rows, "{}", sample.name);
+        let independence = probe_independence(&network, &parameters, &tensors, 8).unwrap();
+        assert!(independence.of_other_rows, "{}", sample.name);
     }
 }

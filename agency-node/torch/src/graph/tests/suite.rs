@@ -1,4 +1,5 @@
-//! The conformance suite over small networks, each of which exercises a different code path.
+//! The conformance suite over small networks, each of which exercises a different code path. In a network's steps, `x`
+//! and `y` are indices of values: 0 is the input, and `n` is the output of the `n`-th step.
 
 use serde_json::json;
 use tributary_data::Assets;
@@ -108,6 +109,7 @@ fn gradient_strategy_depends_only_on_the_job() {
 fn separate_passes_sum_the_individually_clipped_gradients() {
     let model = with_mixed_uses();
     let mut trainer = GraphTrainer::new(&model, 5, 3, &Assets::none()).unwrap();
+    // The network has 6 * 5 + 3 * 5 + 3 = 48 parameters. There are six rows of five values, and the clip norm is 0.5.
     let parameters: Vec<f32> = (0..48).map(|i| (i as f32 * 0.8).cos() / 2.0).collect();
     let rows: Vec<f32> = (0..30).map(|i| (i as f32 * 1.3).sin()).collect();
     let labels = [0.0, 1.0, 2.0, 0.0, 1.0, 2.0];

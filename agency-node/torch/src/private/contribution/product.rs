@@ -17,6 +17,7 @@ pub(super) struct Product {
     right: Vec<f32>,
     rows: usize,
     columns: usize,
+    /// The privacy units of the last call to `compute`.
     units: Range<usize>,
 }
 
@@ -42,6 +43,7 @@ impl Product {
 }
 
 impl UnitGradients for Product {
+    /// Returns 0, because `compute` materialises no gradient values.
     fn values_per_unit(&self) -> usize {
         0
     }

@@ -153,7 +153,7 @@ impl Attention {
     }
 
     /// Applies self-attention to `[B, T, width]`, preserving the shape. The boolean `mask`, `[B, 1, 1, T]`, is false at
-    /// padding positions. It cannot be combined with `causal`.
+    /// padding positions. A mask cannot be combined with `causal`.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.

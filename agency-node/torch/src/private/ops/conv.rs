@@ -1,8 +1,8 @@
 //! Two-dimensional convolution.
 //!
 //! After unfolding (im2col), a convolution is a linear layer applied at each of the `L` output positions, so its
-//! gradient has the same form. Tensors use libtorch's channels-last layout, in which pooling and convolution are
-//! faster.
+//! gradient has the same form as that of a linear layer. Tensors use libtorch's channels-last layout, in which pooling
+//! and convolution are faster.
 
 use tch::Tensor;
 

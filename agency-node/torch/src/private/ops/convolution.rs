@@ -2,7 +2,8 @@
 //!
 //! Unfolded, a convolution is a linear map over its `L` output positions. A transposed convolution is that map's
 //! transpose, so its output gradient is unfolded instead of its input. Each group has its own map, so the gradient of a
-//! grouped weight is materialised here. Predefined networks use `conv.rs`.
+//! grouped weight is computed in full here, instead of being returned as two factors. Predefined networks use
+//! `conv.rs`.
 
 use tch::Tensor;
 
@@ -96,7 +97,7 @@ fn windows(
     kernel: &[i64],
     convolution: &Convolution,
 ) -> Result<Tensor, PerSampleError> {
-    let (size, counts) = (windowed.size(), pointwise.size());
+    let (size, pointwise_shape) = (windowed.size(), pointwise.size());
     let (&[rows, _, channels, ..], Some(kernel_sizes)) = (&size[..], kernel.get(2..)) else {
         return Err(shape_error(windowed));
     };
@@ -110,8 +111,8 @@ fn windows(
     for ((dim, kernel_size), (stride, dilation)) in (2..).zip(kernel_sizes).zip(steps) {
         windows = windows.f_unfold(dim, dilation * (kernel_size - 1) + 1, *stride)?;
         // A transposed convolution's output padding may add surplus windows.
-        let count = counts.get(dim as usize + 1).copied().unwrap_or(0);
-        windows = windows.f_narrow(dim, 0, count)?;
+        let position_count = pointwise_shape.get(dim as usize + 1).copied().unwrap_or(0);
+        windows = windows.f_narrow(dim, 0, position_count)?;
         if *dilation > 1 {
             windows = windows.f_slice(-1, None::<i64>, None::<i64>, *dilation)?;
         }

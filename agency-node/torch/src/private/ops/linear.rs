@@ -40,10 +40,10 @@ const MIN_ONEDNN_WEIGHTS: usize = 64 * 64;
 /// The batch size at which libtorch dispatches a single-threaded convolution to oneDNN.
 const ONEDNN_BATCH: i64 = 16;
 
-/// Reshapes rows into images, so that a 1x1 convolution computes the matrix product. This is faster on AMD processors,
-/// where oneDNN's convolution uses 512-bit instructions and MKL's product does not. On Intel processors, MKL is faster.
-/// Returns `None` unless the input is f32 and on the CPU, and its number of rows is a positive multiple of
-/// `ONEDNN_BATCH`.
+/// Reshapes the input vectors into the pixels of `ONEDNN_BATCH` images, so that a 1x1 convolution computes the matrix
+/// product. This is faster on AMD processors, where oneDNN's convolution uses 512-bit instructions and MKL's product
+/// does not. On Intel processors, MKL is faster. Returns `None` unless the input is f32 and on the CPU, and its number
+/// of vectors (batch rows times positions) is a positive multiple of `ONEDNN_BATCH`.
 fn as_images(input: &Tensor, weight: &Tensor) -> Result<Option<Tensor>, PerSampleError> {
     let (size, kind) = (input.size(), input.kind());
     let width = size.last().copied().unwrap_or(0).max(1);

@@ -20,7 +20,7 @@ use super::tape::RecordedOp;
 pub(crate) enum Op {
     /// A linear layer, whose gradient consists of outer products of output gradients and inputs.
     Linear,
-    /// A 2D convolution: outer products of output gradients and unfolded inputs.
+    /// A 2D convolution, whose gradient consists of outer products of output gradients and unfolded inputs.
     Conv { geometry: conv::Geometry, kernel: Vec<i64> },
     /// A convolution in any number of dimensions; `kernel` is the weight's shape.
     Convolution { convolution: convolution::Convolution, kernel: Vec<i64> },

@@ -10,12 +10,14 @@ use crate::private::{Parameters, PerSampleError, Tape};
 /// A block: `x + attention(norm(x))`, then `x + feed_forward(norm(x))`.
 #[derive(Debug)]
 pub(super) struct Block {
+    /// The normalisation layers before the attention and before the feed-forward network.
     norms: [Norm; 2],
     /// The query, key and value projections: one fused layer, or three separate ones.
     attention: Vec<Linear>,
     /// The normalisation layers of the queries and of the keys, applied to each attention head separately.
     head_norms: Option<[Norm; 2]>,
     output: Linear,
+    /// The gate projection of Llama's feed-forward network (SwiGLU). GPT-2 has none.
     gate: Option<Linear>,
     up: Linear,
     down: Linear,
@@ -131,7 +133,8 @@ impl Block {
         Ok(value.f_add(&self.down.forward(tape, &hidden)?)?)
     }
 
-    /// Applies causal self-attention to `[B, T, width]`, giving `[B, T, heads * head_width]`.
+    /// Applies causal self-attention to `[B, T, width]`, giving `[B, T, heads * head_width]`, for `B` rows of `T`
+    /// tokens.
     fn attend(
         &self,
         tape: &mut Tape<'_>,
@@ -180,6 +183,7 @@ impl Block {
             }
             *kv_cache = Some((key.shallow_clone(), value.shallow_clone()));
         }
+        // There is no explicit mask, no dropout and no custom scale. The last argument enables grouped-query attention.
         let attended = Tensor::f_scaled_dot_product_attention(
             &query,
             &key,

@@ -35,6 +35,7 @@ impl PretrainedDecoder {
         let context_length = tokens.size().last().map_or(1, |size| *size as usize).max(1);
         let targets = Vec::<i64>::try_from(targets.f_flatten(0, -1)?)?;
         let rows: Vec<&[i64]> = targets.chunks_exact(context_length).collect();
+        // Returns the length of the longest text, counted up to its last target that is not ignored.
         let longest = |rows: &[&[i64]]| {
             let ends = rows.iter().filter_map(|row| row.iter().rposition(|target| *target >= 0));
             ends.max().map(|last| last + 1)
@@ -91,14 +92,14 @@ impl PretrainedDecoder {
         );
         let weight = parameters.value(self.output.unwrap_or(self.token_embeddings))?;
         let mut totals = vec![OnlineSoftmax::EMPTY; positions.len()];
-        for (first, weight) in
+        for (chunk_start, weight) in
             (0i64..).step_by(VOCABULARY_CHUNK as usize).zip(weight.f_split(VOCABULARY_CHUNK, 0)?)
         {
             let size = weight.size().first().copied().unwrap_or(1);
             let mut logits = linear::forward(&value, &weight, None, parameters.matmul_kind())?;
             let target_logits = logits.f_gather(
                 1,
-                &target_ids.f_sub_scalar(first)?.f_clamp(0, size - 1)?,
+                &target_ids.f_sub_scalar(chunk_start)?.f_clamp(0, size - 1)?,
                 false,
             )?;
             let max_logit = logits.f_amax([1], true)?;
@@ -109,10 +110,10 @@ impl PretrainedDecoder {
             let mut is_argmax = Vec::with_capacity(positions.len());
             for (row, target) in targets.iter().enumerate() {
                 let may_be_argmax =
-                    (first..first + size).contains(target) && target_logits[row] == max_logits[row];
+                    (chunk_start..chunk_start + size).contains(target) && target_logits[row] == max_logits[row];
                 let argmax =
                     || logits.f_select(0, row as i64)?.f_argmax(0, false)?.f_int64_value(&[]);
-                is_argmax.push(may_be_argmax && first + argmax()? == *target);
+                is_argmax.push(may_be_argmax && chunk_start + argmax()? == *target);
             }
             let sums =
                 logits.f_sub_(&max_logit)?.f_exp_()?.f_sum_dim_intlist(1, false, None::<Kind>)?;
@@ -120,7 +121,7 @@ impl PretrainedDecoder {
                 totals.iter_mut().zip(crate::tensors::to_f32(&sums)?).enumerate()
             {
                 total.add(f64::from(max_logits[row]), f64::from(sum), is_argmax[row]);
-                if (first..first + size).contains(&targets[row]) {
+                if (chunk_start..chunk_start + size).contains(&targets[row]) {
                     total.target_logit = f64::from(target_logits[row]);
                 }
             }

@@ -34,7 +34,8 @@ fn all_convolution_kinds_match_the_naive_loop() {
                 let value = t.convolution(&x[0], first.0, Some(first.1), &convolution)?.tanh();
                 Ok(sine_loss(&t.convolution(&value, second, None, &convolution)?))
             });
-            // The shape is 6 records, 2 images each, 4 channels, then the spatial sizes.
+            // The shape is 6 records, 2 images each, 4 channels, then the spatial sizes. The per-person check groups
+            // the records into persons with 2, 1 and 3 records, and uses the microbatch sizes 6 and 2.
             let inputs = [values(&[&[6, 2, 4][..], spatial_sizes].concat(), 2, kind)];
             assert_matches_naive(&network, &p, &inputs);
             assert_matches_naive_by_person(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);

@@ -23,8 +23,11 @@ fn clipped_sums_match_a_naive_loop() {
     for kind in KINDS {
         for (channels, outputs) in [(&[5][..], 1), (&[5, 9], 3)] {
             let (p, network) = network(kind, channels, outputs);
+            // The inputs are six images of 12 * 10 * 2 values each, and their labels. The last argument of each call is
+            // a seed.
             let inputs = [values(&[6, 240], 2, kind), indices(&[6], outputs.max(2), 3)];
             assert_matches_naive(&network, &p, &inputs);
+            // Three persons have 2, 1 and 3 rows. The microbatch sizes are 6 and 2.
             assert_matches_naive_by_person(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
         }
     }

@@ -1,4 +1,6 @@
-//! Tests of encoders for classification and masked language modelling, fully trained or with adapters.
+//! Tests of encoders for classification and masked language modelling, with either all parameters or only adapters and
+//! a head being trainable. The *naive loop* is the reference, which computes and clips each privacy unit's gradient
+//! separately.
 
 use tch::{Kind, Tensor};
 use tributary_job::family::EncoderKind;
@@ -74,6 +76,8 @@ fn masked_model_with_tied_embeddings_matches_the_naive_loop() {
         let targets = indices(&[6, 2], 13, 4);
         let _ = targets.select(0, 1).narrow(0, 0, 1).fill_(-100);
         let _ = targets.select(0, 2).narrow(0, 1, 1).fill_(-100);
+        // The inputs are the tokens, the masked positions and their targets. The second assertion groups the six texts
+        // into persons of 2, 1 and 3 rows, and uses microbatch sizes 6 and 2.
         let inputs = [texts(6), indices(&[6, 2], 6, 3), targets];
         assert_matches_naive(&network, &p, &inputs);
         assert_matches_naive_by_person(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
@@ -88,6 +92,8 @@ fn encoder_adapters_match_the_naive_loop() {
         for (i, block) in network.encoder.blocks.iter_mut().enumerate() {
             for (part, linear) in [("query", &mut block.attention.query), ("up", &mut block.up)] {
                 linear.adapt(&mut p, &format!("{i}.{part}"), 2, 4.0).unwrap();
+                // LoRA's matrix B starts at zero, which would make the gradient of matrix A zero, so B gets nonzero
+                // values.
                 let b = linear.lora.as_ref().unwrap().b;
                 let size = p.value(b).unwrap().size();
                 p.set(b, &values(&size, 9, kind)).unwrap();
@@ -109,6 +115,7 @@ fn padding_has_no_effect_and_an_empty_text_has_zero_loss() {
     assert!(logits_of(&short).allclose(&logits_of(&long), 1e-12, 1e-12, false));
     let empty = Tensor::from_slice(&[-1i64; 6]).view([1, 6]);
     assert!(f64::try_from(logits_of(&empty).isfinite().all()).unwrap() == 1.0);
+    // The empty text has the label -100, which the loss ignores.
     let inputs = [Tensor::cat(&[long, empty], 0), Tensor::from_slice(&[1i64, -100])];
     let losses = network.losses(&mut Tape::plain(&p), &inputs).unwrap();
     assert!(losses.double_value(&[0]) > 0.0 && losses.double_value(&[1]) == 0.0);

@@ -1,4 +1,5 @@
-//! The oracle for survival models, which loops over the time intervals.
+//! The test oracle for survival models: a simple implementation of the loss and the event probability, which loops over
+//! the time intervals.
 
 /// A proportional hazards model with the given interval ends. Its parameters are `inputs` feature coefficients,
 /// followed by one log baseline hazard per interval.

@@ -156,11 +156,11 @@ pub(super) fn gradient(
     coordinates
         .map(|i| {
             perturbed[i] = parameters[i] + STEP;
-            let above = model.loss(&perturbed, row, label);
+            let loss_above = model.loss(&perturbed, row, label);
             perturbed[i] = parameters[i] - STEP;
-            let below = model.loss(&perturbed, row, label);
+            let loss_below = model.loss(&perturbed, row, label);
             perturbed[i] = parameters[i];
-            (i, (above - below) / (2.0 * STEP))
+            (i, (loss_above - loss_below) / (2.0 * STEP))
         })
         .collect()
 }

@@ -1,7 +1,7 @@
 //! Products with a sparse matrix, for the gradients of a convolution.
 //!
-//! Compiled for several instruction sets, one of which is chosen at run time. The order of additions depends only on
-//! the sparse matrix, not on the instruction set.
+//! The kernels are compiled for several instruction sets, one of which is chosen at run time. The order of additions
+//! depends only on the sparse matrix, not on the instruction set.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};
@@ -61,6 +61,8 @@ impl Product<'_> {
 }
 
 /// Accumulates `PANELS` 16-column panels of one row of the product, starting at panel `first`, and returns `PANELS`.
+/// `gradients` holds the sparse row's (column index, value) pairs, and `PARTS` is the number of SIMD registers per
+/// panel row.
 #[inline(always)]
 fn accumulate_panels<S: Simd, const PANELS: usize, const PARTS: usize>(
     simd: S,
@@ -142,6 +144,7 @@ impl<F: Fn(usize) -> usize> WithSimd for Patches<'_, F> {
             }
             for line in 0..count {
                 let image = &mut image[start + line * stride..][..length];
+                // The tuple holds the weights, the filter length, and the line's offset within a filter.
                 let filters = (filters, count * length, line * length);
                 let mut done = 0;
                 while done < length {

@@ -68,6 +68,7 @@ mod tests {
         let rows: [&[(Option<u32>, f32)]; 3] =
             [&[(Some(1), 5.0), (None, 9.0), (Some(3), 6.0)], &[(None, 1.0)], &[(Some(1), 7.0)]];
         let mut matrix = SparseMatrix::default();
+        // Fill the matrix twice, to check that `clear` removes the earlier rows.
         for _ in 0..2 {
             matrix.clear(5);
             rows.iter().for_each(|row| matrix.push(row.iter().copied()));

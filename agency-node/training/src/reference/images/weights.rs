@@ -18,9 +18,9 @@ impl Weights {
     /// Reads a layer's weights from the flat parameter vector.
     pub(super) fn from_parameters(layer: &LinearMap, parameters: &[f32]) -> Self {
         let mut filters = Vec::new();
-        let values = layer.read(parameters, &mut filters);
+        let bias_values = layer.read(parameters, &mut filters);
         let mut bias = Panels::new(1, layer.outputs);
-        bias.fill(values);
+        bias.fill(bias_values);
         let mut forward = Panels::new(layer.inputs, layer.outputs);
         forward.fill_transposed(&filters);
         Self { filters, forward, bias }

@@ -29,6 +29,7 @@ impl Gradient<f32> {
     /// Returns an upper bound on the squared norm. The square of an f32 is exact in f64, so the bound only has to allow
     /// for the rounding error of adding up the `dimension` squares.
     pub(super) fn squared_norm(&self, dimension: usize) -> f64 {
+        // Keep one partial sum for each of the 16 values in a panel's row.
         let mut sums = [0.0_f64; 16];
         for row in self.values() {
             for (sum, value) in sums.iter_mut().zip(row) {

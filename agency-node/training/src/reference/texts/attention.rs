@@ -12,8 +12,8 @@ pub(super) struct Head {
     qkv: [Panels<f32>; 3],
     /// Attention weights, `[tokens, tokens]`.
     weights: Panels<f32>,
-    /// Scratch buffers for the transposed keys or values (`transposed`), the head's output (`output`), and the
-    /// gradients of the attention scores (`score_gradients`).
+    /// Scratch buffers for the transposed keys or values (`transposed`), the head's output or, in the backward pass,
+    /// its output and query gradients (`output`), and the gradients of the attention scores (`score_gradients`).
     transposed: Panels<f32>,
     output: Panels<f32>,
     score_gradients: Panels<f32>,
@@ -56,12 +56,13 @@ impl Head {
         let [queries, keys, values] = &self.qkv;
         extract_columns(gradient, first, width, &mut self.output);
         let [query_gradients, key_gradients, value_gradients] = out;
-        let sum = |weights: &Panels<f32>, right: &Panels<f32>, out: &mut Panels<f32>| {
+        // Writes the product of the transpose of `weights` and `right` to this head's columns of `out`.
+        let insert_product = |weights: &Panels<f32>, right: &Panels<f32>, out: &mut Panels<f32>| {
             let mut products = Panels::new(tokens, width);
             accumulate(weights, right, tokens, &mut products);
             insert_columns(&products, first, out);
         };
-        sum(&self.weights, &self.output, value_gradients);
+        insert_product(&self.weights, &self.output, value_gradients);
         transpose(values, &mut self.transposed);
         self.score_gradients.resize(tokens, tokens);
         product(
@@ -73,7 +74,7 @@ impl Head {
             &mut self.score_gradients,
         );
         softmax_backward(&self.weights, &mut self.score_gradients);
-        sum(&self.score_gradients, queries, key_gradients);
+        insert_product(&self.score_gradients, queries, key_gradients);
         product(&self.score_gradients, keys, None, Epilogue::Identity, tokens, &mut self.output);
         scale(&mut self.output, 1.0 / (width as f32).sqrt());
         insert_columns(&self.output, first, query_gradients);

@@ -67,7 +67,7 @@ fn sum(trainer: &mut dyn Trainer, parameters: &[f32], texts: &[[f32; CONTEXT]]) 
     trainer.clipped_gradient_sum(parameters, &batch, 1e-3).unwrap()
 }
 
-/// A thread reuses its buffers from one text to the next.
+/// A thread reuses its buffers from one text to the next, so values of an invalid text could remain in them.
 #[test]
 fn invalid_text_does_not_affect_the_next_text() {
     const PAD: f32 = PADDING;
@@ -78,9 +78,9 @@ fn invalid_text_does_not_affect_the_next_text() {
     if let Some(lora) = &mut last_block.lora {
         lora.layers = Some(1);
     }
-    let mut head = all_blocks.clone();
-    head.lora.iter_mut().for_each(|lora| lora.layers = Some(0));
-    for model in [all_blocks, last_block, head] {
+    let mut head_only = all_blocks.clone();
+    head_only.lora.iter_mut().for_each(|lora| lora.layers = Some(0));
+    for model in [all_blocks, last_block, head_only] {
         let make = || text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
         let (parameters, mut trainer) = (parameters(&model), make());
         for text in
@@ -130,6 +130,7 @@ fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
         trainer.predict(&parameters, Rows::new(&cached, CONTEXT).unwrap()).unwrap();
         trainer.allow_cache_writes(false);
         let read_only = sum(&mut *trainer, &parameters, &[cached, other, other]);
+        // `cached` missed once, in `predict`. `other` missed twice, because it was not stored.
         let status = CacheStatus { entries: 1, misses: 3, rejected: 0 };
         assert_eq!(trainer.cache_status().unwrap(), Some(status));
         trainer.allow_cache_writes(true);
@@ -140,7 +141,7 @@ fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
 }
 
 #[test]
-fn texts_longer_than_the_base_has_positions_are_refused() {
+fn context_longer_than_the_base_models_position_count_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let (model, assets) = (model(folder.path()), Assets::new(folder.path()));
     let trainer_for = |context| text_trainer(&model, context, 1, &assets, NonZeroUsize::MIN);
@@ -205,6 +206,7 @@ fn head_only_training_caches_one_pooled_row_per_text() {
     let path = folder.path().join("base.safetensors");
     let base = Base::load(model.base.as_ref().unwrap(), &path, &model).unwrap();
     let mut compute_calls = 0;
+    // The cache key is the number of frozen blocks and the text's tokens.
     let cached_row = base.cached_output((2, &[5, 4, 2, 1, 0]), true, || {
         compute_calls += 1;
         Panels::default()

@@ -16,6 +16,7 @@ fn digits(count: usize) -> (String, DataSpec) {
     for row in 0..count {
         let class = row % 10;
         for pixel in 0..784 {
+            // The top seven bits of a linear congruential generator give noise from 0 to 127.
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let noise = (state >> 57) as usize;
             let bar = pixel / 28 / 3 == class || pixel % 28 / 3 == (class + 3) % 10;
@@ -35,6 +36,7 @@ fn ten_class_logistic_model_learns_a_pixel_table() {
     let (text, spec) = digits(1500);
     let (data, skipped) = Dataset::read_tolerant(text.as_bytes(), &spec).unwrap();
     assert!(!skipped.any());
+    // The pixels form one block feature. They do not count as numeric features, so they have no statistics.
     assert_eq!((data.len(), data.input_width(), data.numeric_count()), (1500, 784, 0));
     assert!(data.statistics_contribution(&[0, 1]).is_empty());
     let normalisation = Normalisation::identity(0);

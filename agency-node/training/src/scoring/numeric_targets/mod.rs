@@ -110,6 +110,7 @@ fn compute_metrics(predictions: &Predictions) -> Evaluation {
         constant_loss += predictions.scale.error(constant * exposure(index), *label).loss;
     }
     let records = count as f64;
+    // Despite its name, this field holds the mean squared error or, for counts, the mean Poisson deviance.
     evaluation.log_loss = Some(loss / records);
     let explained = (constant_loss > 0.0).then(|| 1.0 - loss / constant_loss);
     evaluation.errors = Some(RegressionErrors {

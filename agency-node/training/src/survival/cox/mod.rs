@@ -1,16 +1,17 @@
 //! A pure Rust [`Trainer`] for time-to-event data, which fits a piecewise-exponential proportional hazards model.
 //!
-//! Cox's partial likelihood compares each event with all records still at risk, so one record is part of the terms of
-//! all others: no record has a gradient of its own to clip, and the agencies' gradients do not add up to the gradient
-//! on the pooled data. The full likelihood with a baseline hazard that is constant within each of the job's intervals
-//! has neither problem. It equals the likelihood of independent Poisson counts (Holford 1980, "The analysis of rates
-//! and of survivorship using log-linear models", section 2; Friedman 1982, "Piecewise exponential models for survival
-//! data with covariates", section 2), so each record's loss depends on that record alone.
+//! Cox's partial likelihood compares each event with all records still at risk, so each record appears in the
+//! likelihood terms of other records: no record has a gradient of its own to clip, and the agencies' gradients do not
+//! add up to the gradient on the pooled data. The full likelihood with a baseline hazard that is constant within each
+//! of the job's intervals has neither problem. It equals the likelihood of independent Poisson counts (Holford 1980,
+//! "The analysis of rates and of survivorship using log-linear models", section 2; Friedman 1982, "Piecewise
+//! exponential models for survival data with covariates", section 2), so each record's loss depends on that record
+//! alone.
 //!
 //! With x the features, beta the coefficients, alpha_j the log of the baseline's cumulative hazard over interval j, e_j
 //! the share of interval j for which the record was followed, and d_j equal to 1 if its event fell into interval j and
-//! 0 otherwise: `loss = sum_j e_j exp(alpha_j + beta x) - d_j (alpha_j + beta x)`. Everything is f64; a privacy unit's
-//! gradient is materialised, clipped, and added. The trainer must not depend on data sources, noise or peers.
+//! 0 otherwise: `loss = sum_j e_j exp(alpha_j + beta x) - d_j (alpha_j + beta x)`. All arithmetic is in f64; a privacy
+//! unit's gradient is materialised, clipped, and added. The trainer must not depend on data sources, noise or peers.
 
 use tributary_data::Dataset;
 use tributary_job::Normalisation;

@@ -29,8 +29,9 @@ fn cox_trainer_passes_the_conformance_suite() {
 
 #[test]
 fn gradient_and_loss_match_a_worked_example() {
-    // With beta = ln 2, x = 1 and alpha = (0, ln 3), the record has its event halfway through interval 2. The expected
-    // events per interval are 2 and 0.5 * 6 = 3, so the residual (expected minus observed events) is 5 - 1 = 4.
+    // The coefficient is ln 2, the feature is 1, and the two intervals have the log baseline hazards 0 and ln 3. The
+    // record has its event halfway through interval 2. The expected events per interval are 2 and 0.5 * 6 = 3, so the
+    // residual (expected minus observed events) is 5 - 1 = 4.
     let mut trainer = CoxTrainer::new(&model(&[1.0, 3.0]), 1).unwrap();
     let parameters = [2f32.ln(), 0.0, 3f32.ln()];
     let batch = Batch::new(Rows::new(&[1.0], 1).unwrap(), &[2.0]).unwrap();
@@ -182,7 +183,8 @@ fn coefficients_are_those_of_the_partial_likelihood() {
         );
         assert!((found - truth).abs() < 0.1, "{parameters:?}, but the true coefficient is {truth}");
     }
-    // The fitted baseline hazard increases over time, like the true Weibull hazard.
+    // The fitted baseline hazard increases over time, like the true Weibull hazard. The log baseline hazards follow the
+    // three coefficients, so indices 3, 7 and 11 belong to intervals 1, 5 and 9.
     assert!(parameters[3] < parameters[7] && parameters[7] < parameters[11], "{parameters:?}");
     let after = evaluate(&mut trainer, &parameters, &data, &rows, &normalisation).unwrap();
     assert_eq!(before.auc, Some(0.5), "the initial model gives all records the same hazard");

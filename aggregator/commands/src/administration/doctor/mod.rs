@@ -170,7 +170,7 @@ impl DoctorContext<'_> {
                     ("portal", format!("cp NEW-CERTIFICATE {file}"))
                 }
                 // A name of the form `role/name` belongs to a user, not to an agency. Any command run with the user's
-                // identity directory renews the user's certificate, so the fix suggests a harmless one.
+                // identity directory renews the user's certificate, so the fix suggests a read-only command.
                 Holder::Member(name) if name.contains('/') => {
                     (name.as_str(), "aggregator job list --identity DIR".to_owned())
                 }
@@ -230,6 +230,7 @@ mod tests {
         assert_eq!(problems(now).await, "service invitation:va too-few-agencies card:nih/visits");
         assert!(problems(now - 3600).await.contains("clock"));
         assert!(problems(now + 2000).await.contains("expired-invitation:va certificate:nih"));
+        // The certificate authority has expired after eleven years.
         assert!(problems(now + 11 * 365 * 86_400).await.contains("certificate:authority"));
     }
 }

@@ -44,6 +44,7 @@ pub fn was_made_during_rotation(contents: &Contents) -> bool {
 /// Lists a backup's files in restore order. The authority's key is last, because its presence marks the directory as
 /// complete.
 fn parts(dir: &DataDir, is_rotating: bool) -> Vec<BackupPart> {
+    // `rule` determines what a restore does if the file already exists in the directory.
     let part = |name, rule, secret| BackupPart { name, path: dir.path().join(name), rule, secret };
     let mut parts = vec![
         part(STATE, RestoreRule::MustBeAbsent, false),

@@ -6,8 +6,8 @@ use tributary_transport::Role;
 /// The rule that denies access.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoAccess {
-    /// Neither a group nor the `people` setting grants a role. The value is the key under which an operator can add the
-    /// user to `people`.
+    /// Neither a group nor the `people` setting grants a role. The value names the email address or OpenID Connect
+    /// subject under which an operator can add the user to `people`.
     #[error(
         "Your organisation has authenticated you, but you have no role at this aggregator. An operator can give one to {0}."
     )]

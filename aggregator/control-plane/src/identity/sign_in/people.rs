@@ -35,9 +35,9 @@ pub struct SignedInUser {
     pub operator_refusal: Option<Refusal>,
 }
 
-/// Signs a user in, in the requested role or else in the most privileged one. Sessions and certificates for roles that
-/// the user no longer holds are invalidated, even if the sign-in is refused. The caller ends the jobs and studies that
-/// depend on a lost role with `membership::end_lost_work`.
+/// Signs a user in, in the requested role or, if none is requested, in the user's most privileged role. Sessions and
+/// certificates for roles that the user no longer holds are invalidated, even if the sign-in is refused. The caller
+/// ends the jobs and studies that depend on a lost role with `membership::end_lost_work`.
 ///
 /// The audit log is append-only, so refusals are logged only for known users, once a day per reason.
 ///
@@ -171,6 +171,7 @@ fn choose_role(
         // If the groups could not be read, report that failure instead of a missing role.
         claims.groups.as_ref().map_err(Refusal::clone)?;
     }
+    // The authentication method, such as `mfa`, that operators must use and that this sign-in did not use.
     let missing_method = settings
         .operators_need
         .as_ref()

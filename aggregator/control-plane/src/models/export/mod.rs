@@ -78,7 +78,7 @@ pub async fn model(store: &Store, job: &Job, member: &str) -> anyhow::Result<(u3
     Ok((rounds, files))
 }
 
-/// Records the recipient of the model file with this hex SHA-256.
+/// Records that `member` received the model file whose hash, in hex, is `sha256`.
 ///
 /// # Errors
 /// From the store.

@@ -167,6 +167,7 @@ async fn card_built_without_the_model_equals_the_exported_card() {
     // Run a statistics round, two training rounds, an evaluation, and one more training round.
     for round in 0..5 {
         let operation = planned_job.plan().operation(round).unwrap();
+        // Only the evaluation's sum is non-zero: its counts must be positive for the evaluation to be usable.
         let records = if operation.operation.is_evaluation() { 50.0 } else { 0.0 };
         let sum = vec![(records * operation.scale()) as i64; operation.vector_len as usize];
         state = planned_job.apply(&state, &sum, 5).unwrap();
@@ -188,6 +189,7 @@ async fn card_built_without_the_model_equals_the_exported_card() {
     let job = store.job("toy").await.unwrap().unwrap();
     let exported_card = trained_model(&store, &job).await.unwrap().card;
     assert_eq!(card(&store, &job).await.unwrap(), exported_card);
+    // The exported model is the one that was evaluated, after two of the three training rounds.
     assert_eq!(
         (exported_card.training.rounds, exported_card.training.rounds_run),
         (2, 3),

@@ -28,7 +28,7 @@ static COMPUTATION_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// Loads a job's fairness results and any waiver of its fairness gate, or returns `None` if the job has no fairness
 /// evaluation. The model state may be gigabytes, so it is loaded only if attribution (each agency's estimated influence
-/// on the gap between groups) needs the adaptive clip norm. Only models without hidden layers can need it.
+/// on the gap between groups) needs the adaptive clip norm. Only models without hidden layers can need that clip norm.
 ///
 /// # Errors
 /// From the store.
@@ -68,8 +68,9 @@ pub async fn results_visible_to(
     job: &StoredJob,
     member: Option<&Member>,
 ) -> Result<Option<Fairness>, OperationError> {
-    // Return no results for a damaged job instead of failing, so that its status can be shown. The gate still blocks
-    // the export of the job's model, because the gate reads the manifest instead of the job file.
+    // Return no results for a job that is archived or whose job file cannot be parsed, instead of failing, so that its
+    // status can be shown. The gate still blocks the export of the job's model, because the gate reads the manifest
+    // instead of the job file.
     if job.archive.is_some() || !job.spec().is_ok_and(|spec| spec.fairness.is_some()) {
         return Ok(None);
     }

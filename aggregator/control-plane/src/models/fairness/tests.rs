@@ -227,6 +227,7 @@ fn failed_gate(women: [f64; 2], men: [f64; 2]) -> Fairness {
             (Metric::TruePositiveRate, positives),
             (Metric::FalsePositiveRate, records - positives),
         ];
+        // This fixture omits a rate with a denominator of at most 100 records, as if noise had made it unusable.
         let estimable_rates = rates.into_iter().filter(|(_, records)| *records > 100.0);
         let figures = estimable_rates.map(|(metric, _)| (metric, figure)).collect();
         GroupFigure { name: name.into(), records, positives, figures }
@@ -237,7 +238,7 @@ fn failed_gate(women: [f64; 2], men: [f64; 2]) -> Fairness {
     Fairness { checked: Some(checked), ..Fairness::default() }
 }
 
-/// Covers the chart, the table and the text.
+/// A right-to-left override (U+202E) in a group's name must not appear in the rendered chart, table or text.
 #[test]
 fn bidi_controls_are_removed_from_group_names() {
     let mut results = failed_gate([1000.0, 200.0], [1000.0, 400.0]);
@@ -265,6 +266,7 @@ fn repair_job_equalises_label_rates_between_groups() {
     // Negative female records have the weight P(female) P(negative) / P(female, negative) = 0.5 * 0.7 / 0.4. Their
     // keep rate is that weight divided by the largest weight, 0.5 * 0.3 / 0.1.
     assert_eq!(repair.keep, [[0.5833, 1.0], [0.7778, 0.5]]);
+    // `share` is the expected fraction of all records that the repair job keeps.
     assert_eq!(repair.share, 0.6667);
     let without_repair = JobSpec { name: "toy".into(), repair: None, ..next };
     assert_eq!(without_repair, JobSpec::from_toml(&job_file_with_gate()).unwrap());

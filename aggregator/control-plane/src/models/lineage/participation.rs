@@ -47,26 +47,26 @@ impl RoundParticipation {
     /// # Errors
     /// From the store, or if a log line is malformed.
     pub async fn load(store: &Store, id: &str, mode: ReadMode) -> Result<Arc<Self>, StoreError> {
-        let mut attendance = Arc::<Self>::default();
+        let mut participation = Arc::<Self>::default();
         if let Some(cache_entry) = cached(id).filter(|_| mode == ReadMode::Incremental) {
             let last = store
                 .job_log_range(id, cache_entry.lines.saturating_sub(1)..cache_entry.lines)
                 .await?;
             if last.first() == Some(&cache_entry.last_line) {
-                attendance = cache_entry;
+                participation = cache_entry;
             }
         }
         let length = store.job_log_length(id).await?;
-        for first in (attendance.lines..length).step_by(BATCH_LINES as usize) {
+        for first in (participation.lines..length).step_by(BATCH_LINES as usize) {
             let end = length.min(first + BATCH_LINES);
             let lines = store.job_log_range(id, first..end).await?;
-            Arc::make_mut(&mut attendance).append_lines(lines, end)?;
+            Arc::make_mut(&mut participation).append_lines(lines, end)?;
         }
         let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
         cache.retain(|(other, _)| other != id);
-        cache.push_front((id.to_owned(), attendance.clone()));
+        cache.push_front((id.to_owned(), participation.clone()));
         cache.truncate(MAX_CACHED_JOBS);
-        Ok(attendance)
+        Ok(participation)
     }
 
     /// Number of the last certified round.
@@ -104,7 +104,7 @@ impl RoundParticipation {
 
 fn cached(id: &str) -> Option<Arc<RoundParticipation>> {
     let cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-    cache.iter().find(|(other, _)| other == id).map(|(_, attendance)| attendance.clone())
+    cache.iter().find(|(other, _)| other == id).map(|(_, participation)| participation.clone())
 }
 
 #[cfg(test)]
@@ -138,10 +138,10 @@ mod tests {
             source_store.job_log("one").await.unwrap(),
             source_store.job_log("other").await.unwrap(),
         );
-        let full_attendance = read(&job_log, ReadMode::Whole).await.unwrap();
+        let full_participation = read(&job_log, ReadMode::Whole).await.unwrap();
         let expected = [("east", &[0, 2][..]), ("north", &[0, 1, 2, 3][..])];
         assert_eq!(
-            (full_attendance.last_round(), full_attendance.rounds_before(4)),
+            (full_participation.last_round(), full_participation.rounds_before(4)),
             (Some(4), (4, expected.into()))
         );
 
@@ -157,7 +157,7 @@ mod tests {
             );
             used_cache |= read(&corrupted, ReadMode::Incremental)
                 .await
-                .is_ok_and(|found| found == full_attendance);
+                .is_ok_and(|found| found == full_participation);
         }
         assert!(used_cache, "incremental mode must not reread cached lines");
         // Simulate a job log that diverged after a backup was restored.

@@ -43,7 +43,7 @@ pub(super) async fn max_contributing_rounds(
 }
 
 /// Whether an agency contributed to a job's model or answer. The search stops at the first match, usually the first
-/// round, because a dataset may be in a thousand jobs.
+/// round, because the caller may have to search the logs of a thousand jobs that used one dataset.
 ///
 /// # Errors
 /// From the store.

@@ -126,6 +126,7 @@ async fn lineage_by_hash_has_each_agencys_rounds_statement_and_card() {
     assert_eq!((north.rounds, east.rounds, south.rounds), (2, 1, 0));
     assert_eq!((north.approval, east.approval), (Some(ApprovalKind::Steward), None));
     let card = north.card.as_ref().unwrap();
+    // The marking and the modifier `NCU` (no commercial use) come from `published_card`.
     assert!(card.marking == "CUI//SP-PRVCY" && card.columns.is_empty(), "{card:?}");
     assert_eq!(found.lineage.terms.modifiers, ["NCU"]);
 
@@ -160,6 +161,7 @@ async fn continued_model_inherits_its_predecessors_datasets() {
     store.put_export(&export).await.unwrap();
     let exports = vec![ExportEntry::from_export(&export); 2];
     let found = find_uses(&View::unrestricted(&store), "north", "toy").await.unwrap();
+    // `through` is the earlier job from which a model inherits the dataset, and `given` lists the model's exports.
     let expected = [
         DatasetUse { job: "old".into(), through: None, given: Vec::new() },
         DatasetUse { job: "next".into(), through: Some("old".into()), given: exports },

@@ -35,7 +35,7 @@ impl Signer {
     /// public key.
     ///
     /// # Errors
-    /// If it cannot be written as JSON.
+    /// If the document cannot be serialised as canonical JSON.
     pub fn certified_key_json(&self) -> anyhow::Result<String> {
         let key = self.key.public_pem();
         let signature = hex::encode(self.identity.sign(&release_key_digest(&key).0));

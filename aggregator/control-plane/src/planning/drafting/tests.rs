@@ -276,7 +276,8 @@ fn a_draft_keeps_within_the_strictest_of_each_published_limit() {
         assert_eq!(job.evaluation.is_some(), learning_curve);
         assert!(notes.contains("max_rounds") && notes.contains("max_epsilon_per_job"), "{notes}");
     }
-    // An explicitly requested epsilon is kept; agencies that would refuse it are left out.
+    // An explicitly requested epsilon is kept; `ua` would refuse it and is left out. So is `b6`, because it requires
+    // five survivors and only four agencies remain.
     let (job, notes) = draft_accepted_job(
         &DraftRequest { epsilon: Some(EpsilonTarget(Some(1.5))), ..draft_request("late") },
         &scope,
@@ -287,6 +288,7 @@ fn a_draft_keeps_within_the_strictest_of_each_published_limit() {
 
 #[test]
 fn a_draft_fits_the_remaining_budget_and_leaves_out_agencies_without_any() {
+    // `ua` has no budget left, `aa` has 1 % of its budget left, and `b6` accepts only the family `mlp`.
     let only_mlp = Limits { model_families: vec!["mlp".into()], ..generous() };
     let entries =
         entries_with_limits(&[with_remaining(0.0, false), with_remaining(0.01, false), only_mlp]);
@@ -309,9 +311,12 @@ fn draft_stays_within_the_studys_epsilon_columns_and_agencies() {
     (status.study.epsilon, status.study.columns) = (1.0, vec!["late".into(), "Distance".into()]);
     let scope = Scope { entries: &entries, study: Some(&status), ..Scope::default() };
     let (job, notes) = draft_accepted_job(&draft_request("late"), &scope);
+    // A draft uses at most 90 % of the study's epsilon. In the fixture, `dl` has refused the study and is left out,
+    // whereas `wn` has not answered and stays in the job.
     assert_eq!((job.study.as_ref(), job.privacy.epsilon), (Some(&status.hash), Some(0.9)));
     assert_eq!((job.agencies.len(), job.data.features.len()), (4, 1), "{notes}");
     assert!(notes.contains("without dl: study 777777777777 is refused"), "{notes}");
+    // A study that was selected by default limits the epsilon, but the job does not refer to that study.
     let (job, _) =
         draft_accepted_job(&draft_request("late"), &Scope { is_study_implied: true, ..scope });
     assert_eq!((job.study, job.privacy.epsilon, job.agencies.len()), (None, Some(0.9), 5));

@@ -46,6 +46,7 @@ impl<'a> CostCalculator<'a> {
             let epsilon = terms.epsilon_at(&cost);
             return Some(ComposedCost { epsilon, factor: limit / epsilon });
         }
+        // The earlier jobs' Rényi cost is unknown. `UNPRICED` exceeds every limit, so only the Gaussian bound is used.
         let epsilon = terms.epsilon_at(&cost.plus(Spent { rdp: UNPRICED, gaussian: earlier }));
         let remaining_mu_squared = GaussianLimit::new(limit, budget.delta)
             .map_or(0.0, |gaussian_limit| gaussian_limit.mu_squared - earlier);

@@ -187,6 +187,7 @@ fn over_allowance(
     agency: &str,
     budget: Option<Budget>,
 ) -> Option<Finding> {
+    // Both values describe the cost of the earlier jobs at this agency, as mu squared of Gaussian differential privacy.
     let (lower_bound, estimate) = spending.for_agency(agency);
     let ComposedCost { epsilon, factor } =
         pricer.total(budget.unwrap_or(DEFAULT_BUDGET), estimate, *limit)?;

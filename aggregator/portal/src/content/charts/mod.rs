@@ -1,5 +1,5 @@
-//! Builds a chart for each aggregate in an answer. Ordered groups, such as days, numeric ranges and hours, get line
-//! charts, and all other groups get bar charts. This module is independent of the pages.
+//! Builds a chart for each aggregate in a query's answer. Ordered groups, such as days, numeric ranges and hours, get
+//! line charts, and all other groups get bar charts. This module is independent of the portal's pages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -117,10 +117,10 @@ type Axis<'a> = (&'a Grouping<'a>, BTreeMap<String, AxisPosition>);
 
 /// Selects the ordered grouping with the most groups as the axis.
 fn axis<'a>(query: &QuerySpec, answer: &Answer, groupings: &'a [Grouping<'a>]) -> Option<Axis<'a>> {
-    let first = query.answer.order.first();
+    let first_sort_key = query.answer.order.first();
     // Two kinds of query get no axis: a ranking, which sorts by an aggregate, and a query that omits a grouping key
     // from its output, because one axis position would then have several values.
-    let is_ranking = first.is_some_and(|order| !matches!(order.formula, Formula::Group(_)));
+    let is_ranking = first_sort_key.is_some_and(|order| !matches!(order.formula, Formula::Group(_)));
     if is_ranking || groupings.len() < query.groups.len() {
         return None;
     }
@@ -172,7 +172,7 @@ fn axis_positions(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, AxisP
 
 /// Returns one mark (a bar or a point) per row, labelled but still without a value.
 fn label_marks(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'_>>) -> Vec<Mark> {
-    let Some(first) = axis.map(|(grouping, _)| *grouping).or(groupings.first()) else {
+    let Some(main_grouping) = axis.map(|(grouping, _)| *grouping).or(groupings.first()) else {
         let name = |row| if answer.rows.len() == 1 { "all".into() } else { format!("row {row}") };
         let mark = |row: usize| Mark { group: name(row), ..Mark::default() };
         return (1..=answer.rows.len()).map(mark).collect();
@@ -180,9 +180,9 @@ fn label_marks(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'
     let mark = |row: &Vec<AnswerValue>| {
         let is_unambiguous = axis.is_some() || groupings.len() == 1;
         let group =
-            if is_unambiguous { group_label(row, first) } else { qualified_label(row, first) };
-        let is_others = row.get(first.index) == Some(&AnswerValue::Group(Label::Others));
-        let rest = groupings.iter().filter(|grouping| grouping.index != first.index && !is_others);
+            if is_unambiguous { group_label(row, main_grouping) } else { qualified_label(row, main_grouping) };
+        let is_others = row.get(main_grouping.index) == Some(&AnswerValue::Group(Label::Others));
+        let rest = groupings.iter().filter(|grouping| grouping.index != main_grouping.index && !is_others);
         let series =
             rest.map(|grouping| qualified_label(row, grouping)).collect::<Vec<_>>().join(", ");
         let position = axis.and_then(|(_, positions)| positions.get(&group).copied());

@@ -99,6 +99,7 @@ fn second_grouping_becomes_series_except_in_a_ranking() {
     let bars = only_chart(&count_query(vec![values_key("port"), values_key("ward")]));
     assert_eq!(names(&bars), ("EWR".into(), "ward 2".into()));
 
+    // Make the answer a ranking: order the query by its count, and swap two rows so that the groups are out of order.
     let formula = Formula::Rows { table: 0 };
     two_key_query.0.answer.order = vec![Order { formula, descending: true, missing_first: false }];
     two_key_query.1.rows.swap(0, 20);

@@ -80,11 +80,12 @@ async fn losing_a_group_ends_project_work_and_losing_the_role_ends_all_work() {
     let work_without_project = submit(&fixture, ada.member(), None).await;
     let bobs_work = submit(&fixture, bob.member(), Some("cardio")).await;
     let (project, remove) = (Text::clipped("cardio"), vec![Text::clipped(ada.member())]);
-    let by_name =
+    let removal_by_name =
         apply_change(&fixture.store, ProjectChange::Members { project, add: Vec::new(), remove })
             .await;
-    assert!(by_name.unwrap_err().contains("through group:hearts"));
+    assert!(removal_by_name.unwrap_err().contains("through group:hearts"));
 
+    // An identity provider sends `_claim_names` in place of `groups` if the user has too many groups for a token.
     let overage = json!({"groups": null, "_claim_names": {"groups": "a"}});
     fixture.sign_in("", overage).await.assert_refused("more groups than");
     assert_eq!(fixture.get("/jobs", &ada.session()).await.status(), 401);
@@ -115,6 +116,7 @@ async fn losing_a_group_ends_project_work_and_losing_the_role_ends_all_work() {
 
 #[tokio::test]
 async fn restart_ends_access_lost_through_settings_or_an_interrupted_change() {
+    // `people` assigns roles by the token's subject (`sub`), which is 1 for Ada and 2 for Bob.
     let fixture = start("people = { 2 = \"researcher\" }").await;
     let ada = fixture.sign_in("", json!({"groups": ["research", "hearts"]})).await;
     let bob = fixture.sign_in("", json!({"sub": "2", "groups": null})).await;
@@ -127,7 +129,7 @@ async fn restart_ends_access_lost_through_settings_or_an_interrupted_change() {
             fixture.get("/jobs", &bob.session()).await.status(),
         ]
     };
-    // Store Ada's account as an earlier release did, without group roles.
+    // Store Ada's account as an earlier software version did, without group roles.
     let (groups, roles) = (["research".to_owned(), "hearts".to_owned()], ["researcher"]);
     let claims = ProviderClaims {
         issuer: &fixture.provider.issuer,
@@ -145,6 +147,7 @@ async fn restart_ends_access_lost_through_settings_or_an_interrupted_change() {
     assert_eq!(sessions().await, [200, 200]);
     assert!(is_open(&fixture, &project_work).await && is_open(&fixture, &bobs_work).await);
 
+    // Remove the group directly in the store, as if the change had been interrupted before it ended Ada's project work.
     fixture.store.change_members("cardio", &[], &["group:hearts".to_owned()]).await.unwrap();
     restart(&fixture, |settings| settings.people.clear()).await;
     assert_eq!(sessions().await, [200, 401]);
@@ -198,7 +201,7 @@ async fn userinfo_failure_ends_unconfirmed_credentials_but_keeps_work() {
     fixture.provider.responses().description["userinfo_endpoint"] =
         format!("{}/userinfo", fixture.provider.issuer).into();
     fixture.provider.responses().user_info.0 = axum::http::StatusCode::SERVICE_UNAVAILABLE;
-    // The token lacks only the email address, on which her role does not depend.
+    // The token lacks only the email address, on which Ada's role does not depend.
     let ada = fixture.sign_in("", json!({"groups": ["research", "hearts"]})).await;
     let work = submit(&fixture, ada.member(), Some("cardio")).await;
     fixture.sign_in("", json!({"groups": null})).await.assert_refused("cannot be reached");

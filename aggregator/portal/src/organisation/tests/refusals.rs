@@ -60,6 +60,7 @@ async fn id_token_with_invalid_claims_or_no_role_is_refused() {
         "refusals of unknown users must not be written to the audit log"
     );
     assert!(fixture.store.accounts().await.unwrap().is_empty());
+    // A token for several audiences is accepted if `azp` names this client. `session` asserts a successful sign-in.
     let shared = json!({"aud": ["tributary", "payroll"], "azp": "tributary", "iat": now - 300});
     fixture.sign_in("", shared).await.session();
 }
@@ -67,6 +68,7 @@ async fn id_token_with_invalid_claims_or_no_role_is_refused() {
 #[tokio::test]
 async fn id_token_must_be_signed_by_a_currently_published_key() {
     let fixture = SignInFixture::start(WITH_SECRET).await;
+    // `forged` has the same key ID as the provider's key `first`, but is a different key.
     let (first, forged, next) = (fixture.provider.key.clone(), Key::new("first"), Key::new("next"));
     let encoded = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
     let unsigned =
@@ -91,6 +93,7 @@ async fn id_token_must_be_signed_by_a_currently_published_key() {
     fixture.provider.responses().keys = vec![next.public()];
     signed_by(&fixture, |claims| next.sign(claims)).await.session();
     signed_by(&fixture, |claims| first.sign(claims)).await.assert_refused("no key of the provider");
+    // A key that is published for encryption must not verify signatures.
     fixture.provider.responses().keys[0]["use"] = "enc".into();
     signed_by(&fixture, |claims| next.sign(claims)).await.assert_refused("no key of the provider");
 }
@@ -106,6 +109,7 @@ async fn callback_is_single_use_and_bound_to_the_initiating_browser() {
     for wrong in ["", other_cookie.as_str(), cookie.replace("::", ":operator:").as_str()] {
         fixture.callback(&query, wrong).await.assert_refused("not started in this browser");
     }
+    // With a wrong `state`, the error text may come from an attacker, so the page must not show it.
     let wrong_state_page = fixture.callback("error=call+555&state=00", &cookie).await;
     assert!(
         wrong_state_page.status() == 400 && !wrong_state_page.0.contains("call 555"),
@@ -131,6 +135,7 @@ async fn callback_is_single_use_and_bound_to_the_initiating_browser() {
 #[tokio::test]
 async fn unreachable_or_misconfigured_provider_is_reported() {
     let fixture = SignInFixture::start(WITH_SECRET).await;
+    // `description` is the provider's OpenID discovery document.
     let good = fixture.provider.responses().description.clone();
     for (key, value, expected) in [
         ("issuer", "https://other.example", "the provider reports the issuer"),

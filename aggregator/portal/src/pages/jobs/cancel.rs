@@ -14,6 +14,7 @@ use crate::request::visitor::Visitor;
 
 /// Whether the job is waiting or running, and the visitor may cancel it.
 pub fn may_cancel(visitor: &Visitor, job: &Job) -> bool {
+    // An operator, for whom `required_owner` is `None`, may cancel any job. Other users must be the submitter.
     let is_allowed = visitor.member().is_some_and(|member| {
         required_owner(member).is_none() || job.submitter == member.to_string()
     });

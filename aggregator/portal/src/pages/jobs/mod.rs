@@ -30,9 +30,11 @@ const PAGE_SIZE: usize = 100;
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct ListParams {
+    /// The search terms.
     words: String,
     dataset: String,
     state: String,
+    /// The user name of the submitter.
     by: String,
     /// `yes` to include retired jobs, which the list hides by default.
     all: String,

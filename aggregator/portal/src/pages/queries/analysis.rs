@@ -39,7 +39,7 @@ pub fn file(
     }
 }
 
-/// Returns the plot with the tables, and the links to the files.
+/// Returns two pieces of markup: the result (warnings, plot and tables), and the download links.
 pub fn result(job: &str, outcome: &Outcome) -> (Markup, Markup) {
     let report = match outcome.report() {
         Ok(report) => report,

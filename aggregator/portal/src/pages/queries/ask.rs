@@ -1,4 +1,5 @@
-//! The `/ask` page for SQL queries. It shows a query's cost and accuracy first, and then a button that submits it.
+//! The `/ask` page for SQL queries. It shows a query's cost and accuracy first, and then a button that submits the
+//! query.
 //!
 //! The form's input is part of the URL, so that users can return to it and edit it.
 
@@ -93,7 +94,7 @@ pub async fn page(
         }
         Err(PortalError::Other(problem)) => return Err(problem),
     };
-    // The form's action scrolls to this anchor, which is below the fold in most windows.
+    // The form's action scrolls to this anchor, which would otherwise be below the visible part of most windows.
     let preview_markup = html! { div id="costs" { (preview_markup) } };
     render_page(&visitor, &own_studies, &input, None, &preview_markup).await
 }
@@ -271,7 +272,8 @@ fn study(input: &str, problem: Option<&str>, own_studies: &[StudyStatus]) -> Mar
     mark_invalid(problem, &radio_buttons("study", "Study", &full_hint, &choices))
 }
 
-/// Renders the SQL line that has an error, with the offending word highlighted.
+/// Renders the SQL line that has an error, with the offending word highlighted. `line` and `character` are counted
+/// from 1.
 fn highlight_error(sql: &str, (line, character): (u64, u64)) -> Option<Markup> {
     let line = sql.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
     let before = usize::try_from(character).ok()?.checked_sub(1)?;
@@ -289,7 +291,7 @@ fn highlight_error(sql: &str, (line, character): (u64, u64)) -> Option<Markup> {
 }
 
 /// Renders a query's cost and the submit button.
-fn costs(new_query: &NewQuery, form_values: &QueryForm, token: &str) -> Markup {
+fn costs(new_query: &NewQuery, form_values: &QueryForm, csrf_token: &str) -> Markup {
     let QueryForm { sql, within, noise, person, study, .. } = form_values;
     let fields =
         [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("study", study)];
@@ -304,7 +306,7 @@ fn costs(new_query: &NewQuery, form_values: &QueryForm, token: &str) -> Markup {
             h2 { "Privacy cost" }
             (preview::costs(new_query))
             @if let Some(project) = &new_query.spec.project { p { "The query runs in project " (project) ", whose members see the answer." } }
-            (forms::post("/ask", token, &hidden, &button))
+            (forms::post("/ask", csrf_token, &hidden, &button))
         }
     }
 }

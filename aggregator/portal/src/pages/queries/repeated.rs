@@ -48,16 +48,16 @@ impl RepeatedQuery {
             .ok_or_else(not_found)?;
         let status = queue::status_of(view, &job).await?;
         // `true` treats the grace period for disconnected agencies as over.
-        let ended = WaitOutcome::from_status(&status, true).unwrap_or_default();
-        if let Some((agencies, why)) = ended.as_ref().and_then(WaitOutcome::blocking_agencies) {
+        let outcome = WaitOutcome::from_status(&status, true).unwrap_or_default();
+        if let Some((agencies, why)) = outcome.as_ref().and_then(WaitOutcome::blocking_agencies) {
             prepared_query.leave_out(&agencies, &why);
         }
-        let reuse = if ended == Some(WaitOutcome::Done) { Reuse::Never } else { Reuse::Allowed };
+        let reuse = if outcome == Some(WaitOutcome::Done) { Reuse::Never } else { Reuse::Allowed };
         Ok(Self {
             query: prepared_query,
             reuse,
             entries,
-            is_waiting: matches!(ended, Some(WaitOutcome::Missing(_))),
+            is_waiting: matches!(outcome, Some(WaitOutcome::Missing(_))),
         })
     }
 }
@@ -90,14 +90,14 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
 /// As [`page`], and if the user's queue quota is reached.
 pub async fn submit(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, ErrorPage> {
     let submission = run_throttled(async move {
-        let RepeatedQuery { query: prepared_query, reuse, is_waiting: waits, .. } =
+        let RepeatedQuery { query: prepared_query, reuse, is_waiting: earlier_job_is_waiting, .. } =
             RepeatedQuery::load(&visitor.view(), &id).await?;
         let job = query_form::submit_query(&visitor, prepared_query, reuse).await?;
-        if waits && job != id {
+        if earlier_job_is_waiting && job != id {
             let (owner, actor) = (required_owner(visitor.require_member()?.0), visitor.actor()?);
-            let ended =
+            let cancel_request =
                 cancellation::cancel(&visitor.portal.store, &id, actor.name(), owner, &actor);
-            match ended.await {
+            match cancel_request.await {
                 // Another user's job cannot be cancelled, and keeps waiting.
                 Ok(()) | Err(OperationError::Refused(_)) => {}
                 Err(error) => return Err(error.into()),

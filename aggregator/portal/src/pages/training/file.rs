@@ -1,4 +1,5 @@
-//! `/train/file`: a job file is uploaded or edited, and reviewed. `/train/submit` queues a reviewed job.
+//! On the page `/train/file`, a user uploads or edits a job file and reviews its privacy cost. `/train/submit` queues a
+//! reviewed job.
 //!
 //! The file is only parsed. The portal never opens a path that the file names, such as a base model's folder.
 
@@ -25,7 +26,7 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     show(&visitor, &JobText::default(), Ok(Markup::default())).await
 }
 
-/// Reviews the uploaded file or the edited text. It changes nothing.
+/// Validates the uploaded file or the edited text and shows its privacy cost, without submitting the job.
 ///
 /// # Errors
 /// Fails if the store cannot be read.

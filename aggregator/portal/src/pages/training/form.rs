@@ -67,7 +67,7 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
     }
     let mut studies = own_studies(visitor).await?;
     studies.retain(|status| status.study.dataset.eq_ignore_ascii_case(&dataset));
-    let token = visitor.require_member()?.1;
+    let csrf_token = visitor.require_member()?.1;
     let (mut field_error, mut outcome) = (None, Markup::default());
     if choices.is_sent() {
         match draft_and_review(visitor, &choices, &entries).await {
@@ -101,7 +101,7 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
             " or " a href=(FILE) { "upload a job file" } "."
         }
         @if name_bytes > MAX_NAME_BYTES_IN_URL {
-            (upload::form(&action, token, &fields, button))
+            (upload::form(&action, csrf_token, &fields, button))
         } @else {
             form action=(action) { (fields) button type="submit" { (button) } }
         }
@@ -117,10 +117,10 @@ async fn draft_and_review(
 ) -> Result<Markup, PortalError> {
     let drafted = choices.draft(visitor, entries).await?;
     let checked = training::review(visitor, &drafted.job).await?;
-    let token = visitor.require_member()?.1;
+    let csrf_token = visitor.require_member()?.1;
     Ok(html! {
-        (review::section(&drafted.job, &checked, &drafted.notes, token))
-        (review::job_file(&drafted.job, token))
+        (review::section(&drafted.job, &checked, &drafted.notes, csrf_token))
+        (review::job_file(&drafted.job, csrf_token))
     })
 }
 
@@ -128,23 +128,23 @@ async fn draft_and_review(
 /// among those that allow training. It ticks the checkbox for the learning curve, and the checkboxes of that study's
 /// columns, or of all columns if no study restricts them.
 fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[StudyStatus]) {
-    let named = choices.value("study");
+    let requested_study = choices.value("study");
     let fits = |status: &&StudyStatus| {
-        if !named.is_empty() {
-            return status.hash == named;
+        if !requested_study.is_empty() {
+            return status.hash == requested_study;
         }
         let project = choices.value("project");
         status.study.operations.contains(&Operation::MAIN)
             && !status.approved().is_empty()
             && (project.is_empty()
-                || status.study.project.as_deref().is_none_or(|own| own == project))
+                || status.study.project.as_deref().is_none_or(|study_project| study_project == project))
     };
     let study = studies.iter().filter(fits).max_by_key(|status| status.approved().len());
     let allowed = study.map(|status| status.study.columns.as_slice()).unwrap_or_default();
     let is_allowed = |name: &&str| {
-        let covers = |own: &String| match own.strip_suffix('*') {
+        let covers = |study_column: &String| match study_column.strip_suffix('*') {
             Some(prefix) => name.starts_with(prefix),
-            None => own.eq_ignore_ascii_case(name),
+            None => study_column.eq_ignore_ascii_case(name),
         };
         allowed.is_empty() || allowed.iter().any(covers)
     };
@@ -230,7 +230,7 @@ impl Form<'_> {
             }
         };
         let labels: Vec<String> = self.columns.iter().map(label).collect();
-        let is_ticked = |name: &str| self.choices.values("columns").any(|own| own == name);
+        let is_ticked = |name: &str| self.choices.values("columns").any(|ticked_column| ticked_column == name);
         let features = self.columns.iter().zip(&labels);
         let features: Vec<_> =
             features.map(|((name, _), label)| (*name, label.as_str(), is_ticked(name))).collect();

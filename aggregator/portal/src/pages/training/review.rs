@@ -34,8 +34,8 @@ pub fn error_section(field_error: &FieldError) -> Markup {
 pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &str) -> Markup {
     let (preview, spec) = (&review.preview, &review.preview.spec);
     let is_refused = !preview.refusals.is_empty() && review.duplicate.is_none();
-    // Put the reviewed project and study into the form, so that submission does not choose them again, possibly with a
-    // different result.
+    // Put the reviewed project and study into the form. Otherwise submission would choose them again, and might choose
+    // different ones.
     let shown = JobText {
         toml: job.toml.clone(),
         project: spec.project.as_deref().unwrap_or(NO_PROJECT).to_owned(),

@@ -30,6 +30,7 @@ impl Hub {
             })
         });
         let claims = self.claims();
+        // A deadlock needs at least two jobs whose offers some agency has answered with `busy`.
         if claims.iter().filter(|(_, claim)| !claim.busy.is_empty()).count() < 2 {
             return Ok(());
         }

@@ -26,6 +26,7 @@ pub(super) struct RunningJob {
     /// The task's command channel. It is unbounded so that the hub never waits for a job. Flow control limits the
     /// queued frames of each session, and at most one tick is queued.
     commands: mpsc::UnboundedSender<Command>,
+    /// The latest state that the job's task has published.
     view: watch::Receiver<View>,
     task: AbortHandle,
     /// Number of commands sent, counting startup as one. The next two fields hold the sequence numbers of the latest
@@ -53,7 +54,7 @@ impl RunningJob {
         if command.affects_turn() {
             self.last_turn_command = self.commands_sent;
         }
-        // If the task has ended, its exit is handled shortly.
+        // Sending fails only if the task has ended, which `on_exit` handles.
         let _ = self.commands.send(command);
     }
 
@@ -127,7 +128,8 @@ impl Hub {
         }
     }
 
-    /// Attaches an agency's session to a job, if the agency is connected and in the job.
+    /// Attaches an agency's session to the job at index `job` of `self.jobs`, if the agency is connected and takes part
+    /// in that job.
     pub(super) fn attach_session(&mut self, job: usize, agency: &str) {
         let job = self.jobs.get_mut(job).filter(|job| job.has_agency(agency));
         let (Some(job), Some(session)) = (job, self.sessions.get(agency)) else { return };

@@ -1,5 +1,5 @@
 //! Fault isolation for jobs. A job whose task fails or cannot start is set aside: its status shows the cause, and it is
-//! retried with backoff while other jobs continue. Nodes are still notified if it ends.
+//! retried with backoff while other jobs continue. Nodes are still notified if the job ends while it is set aside.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// disturbs other jobs.
 const MAX_RETRY_DELAY_AFTER_RUNNING: Duration = Duration::from_secs(600);
 
-/// Failed jobs by identifier. An entry stays until its job ends, so that the backoff grows.
+/// The jobs whose task has failed, by identifier. An entry stays until its job ends, so that the backoff grows.
 pub(in crate::hub) type SetAside = HashMap<String, FailedJob>;
 
 /// A job whose task has failed.
@@ -41,7 +41,7 @@ pub(in crate::hub) struct FailedJob {
 
 impl Hub {
     /// Suspends a job for a later retry, either because an error affects only this job, or because the job's task could
-    /// not wait the error out.
+    /// not keep running until a temporary error cleared.
     pub(in crate::hub) fn set_aside(
         &mut self,
         id: &str,

@@ -64,6 +64,8 @@ fn is_replaced(received: &mut mpsc::Receiver<ToNode>, expected_text: &str) -> bo
     is_refused(received, SessionRefusalCode::Replaced, expected_text)
 }
 
+/// Returns whether the node was sent a refusal with this code and a message that contains `expected_text`. An empty
+/// `expected_text` matches any message.
 fn is_refused(
     received: &mut mpsc::Receiver<ToNode>,
     expected_code: SessionRefusalCode,
@@ -151,8 +153,8 @@ async fn node_with_outdated_ledger_cannot_replace_connected_node() {
     assert!(
         !is_replaced(&mut moved_node, "") && hub.sessions["nih"].hello.process == Some([3; 16])
     );
-    let mut restarted = open_session(&mut hub, 5, Some(ledger_head(12))).await;
-    assert!(!is_refused(&mut restarted, SessionRefusalCode::Busy, ""));
+    let mut reconnected_copy = open_session(&mut hub, 5, Some(ledger_head(12))).await;
+    assert!(!is_refused(&mut reconnected_copy, SessionRefusalCode::Busy, ""));
     assert!(is_replaced(&mut moved_node, "started later"));
     // If no other node of the agency is connected, the node itself must decide whether its ledger is outdated.
     close_session(&mut hub, 5).await;

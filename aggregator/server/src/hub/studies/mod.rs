@@ -55,6 +55,7 @@ pub(super) struct KnownStudies {
     /// For each agency, the hour (Unix time divided by `HOUR`) of its latest new or changed answer, and the number of
     /// such answers in that hour. Used for rate limiting.
     answer_counts: HashMap<String, (i64, usize)>,
+    /// The datasets that projects hide from the users who requested studies.
     hidden: HiddenFromRequesters,
     /// When the requesters' details were last read, in Unix seconds.
     requesters_read: i64,
@@ -72,6 +73,7 @@ struct SessionStudies {
     withheld: BTreeSet<usize>,
     /// Indices of studies that were sent with outdated requester details.
     outdated: BTreeSet<usize>,
+    /// The project memberships that the agency has confirmed in this session.
     joined: ProjectMemberships,
 }
 
@@ -89,7 +91,8 @@ pub(super) struct KnownStudy {
 }
 
 impl KnownStudies {
-    /// Adopts a stored answer, unless this process has a newer one.
+    /// Replaces the answer in memory with one from the store, unless this process has an answer that it has not stored
+    /// yet.
     pub(super) fn reload_answer(&mut self, study: &[u8; 32], answer: StoredAnswer) {
         let index = self.index_by_hash.get(study).copied();
         let index =

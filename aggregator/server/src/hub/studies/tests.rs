@@ -206,6 +206,7 @@ async fn answer_changes_are_rate_limited_per_hour() {
             StudyReply { study, answer: StudyAnswer::Approved, until, message: Default::default() };
         hub.handle_study_reply("nih", &reply);
     }
+    // Each reply has its sequence number as `until`, so the recorded value identifies the last accepted reply.
     let recorded_until = hub.studies.all[0].answers["nih"].until;
     assert!(recorded_until < 3 * MAX_CHANGES_PER_HOUR as i64, "{recorded_until}");
     assert_eq!(hub.studies.unstored_answers.len(), 1);
@@ -292,6 +293,7 @@ async fn charter_is_offered_to_supporting_nodes_before_project_jobs() {
     let project_study = Study { project: Some("cardio".into()), title: "study".into(), ..study() };
     let charter = Study { charter: true, title: "charter".into(), ..project_study.clone() };
     let hashes = [request_study(&hub, &project_study).await, request_study(&hub, &charter).await];
+    // Projects need manifest version 12.
     let mut received = open_session(&mut hub, 1, Version::TWELVE.number() - 1).await;
     assert!(titles(&hub, &mut received).is_empty());
     for hash in hashes {
@@ -331,6 +333,7 @@ async fn study_is_not_offered_while_a_project_created_later_hides_the_dataset_fr
     let project = project_toml("cardio", "hide_datasets = true").replace(ADA, EVE);
     apply_change(&hub.store, ProjectChange::Create(project)).await.unwrap();
     let mut received = open_session(&mut hub, 1, MANIFEST_VERSION).await;
+    // Only the project's charter is offered.
     assert_eq!(titles(&hub, &mut received), ["Title of cardio"]);
     apply_change(&hub.store, ProjectChange::Close(Text::clipped("cardio"))).await.unwrap();
     hub.offer_studies().await;

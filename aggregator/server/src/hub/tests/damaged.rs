@@ -1,5 +1,5 @@
 //! Tests that a job with damaged stored state reports the damage, blocks no other job, and has its end announced to
-//! nodes.
+//! nodes. In the fixture, `long` is the training job and `short` is the query.
 
 use tributary_control_plane::jobs::queue;
 use tributary_control_plane::jobs::status::JobStatus;
@@ -121,6 +121,7 @@ async fn a_job_with_a_damaged_snapshot_waits_and_resumes_after_the_repair() {
         );
     }
     fixture.replace_snapshot(intact).await;
+    // Skip the delay before the hub retries the damaged job.
     fixture.hub.set_aside.get_mut("long").unwrap().retry_at = Instant::now();
     fixture.tick().await;
     assert_eq!(fixture.take_frames(), [ReceivedFrame::Offer(training_job)]);
@@ -132,9 +133,11 @@ async fn job_end_frame_is_retried_when_the_queue_is_full() {
     fixture.cancel("short").await;
     fixture.replace_snapshot(b"no snapshot".to_vec()).await;
     fixture.restart_on(fixture.hub.store.clone()).await;
+    // Fill the outgoing frame queue of agency `a`.
     while fixture.hub.sessions["a"].frames.try_send(ended_jobs::job_end_frame([0; 32])).is_ok() {}
     fixture.cancel("long").await;
     fixture.tick().await;
+    // Drain that queue, so that the retry succeeds.
     while fixture.received[0].try_recv().is_ok() {}
     for _ in 0..2 {
         fixture.tick().await;

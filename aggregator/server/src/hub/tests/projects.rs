@@ -1,4 +1,5 @@
-//! Tests of the offers that an agency receives before joining a project and after leaving it.
+//! Tests of the offers that an agency receives before joining a project and after leaving it. An agency joins by
+//! approving the project's *charter*, which is offered like a study.
 
 use tributary_job::JobSpec;
 use tributary_wire::control::ProjectChange;
@@ -10,7 +11,7 @@ use crate::fixtures::projects::actor;
 const PROJECT: &str = "name = \"cardio\"\ntitle = \"charter\"\npurpose = \"Find out.\"\nmembers = []\n\
                        datasets = [\"d\"]\nepsilon = 9\nuntil = \"2999-01-01\"";
 
-/// Index of the agency that joins the project last.
+/// Index of the agency `e`, which joins the project last.
 const LAST_AGENCY: usize = AGENCIES.len() - 1;
 
 impl HubFixture {
@@ -51,6 +52,7 @@ impl HubFixture {
 #[tokio::test]
 async fn project_studies_and_jobs_are_offered_only_to_member_agencies() {
     let (mut fixture, ..) = HubFixture::with_training_and_query().await;
+    // Cancel the fixture's training job and query.
     for job in ["long", "short"] {
         fixture.cancel(job).await;
     }
@@ -71,6 +73,7 @@ async fn project_studies_and_jobs_are_offered_only_to_member_agencies() {
         assert!(fixture.state("next").await.1.starts_with("waiting for e to join project cardio"));
     }
     let spec = JobSpec::from_toml(&job).unwrap();
+    // Before a job, a member (`a`) is offered the charter and the study, and a non-member (`e`) only the charter.
     let offers_before_job = |agency| fixture.hub.studies.offers_for(&spec, agency).len();
     assert_eq!((offers_before_job("a"), offers_before_job("e")), (2, 1));
     fixture.answer_study(LAST_AGENCY, first, StudyAnswer::Approved).await;

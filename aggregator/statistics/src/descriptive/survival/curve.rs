@@ -40,6 +40,7 @@ pub(super) struct Point {
     pub(super) censored: f64,
     pub(super) survival: f64,
     pub(super) std_error: f64,
+    /// `low` and `high` are the limits of the 95 % confidence interval of `survival`.
     pub(super) low: f64,
     pub(super) high: f64,
     /// The number still at risk after the interval.
@@ -47,7 +48,8 @@ pub(super) struct Point {
     pub(super) remaining: f64,
 }
 
-/// The median survival time with its 95 % interval. A time that the curve or its band does not reach is `None`.
+/// The median survival time with its 95 % interval. A field is `None` if the curve, or the corresponding limit of its
+/// band, never falls to one half.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub(super) struct Median {
     pub(super) estimate: Option<f64>,
@@ -111,9 +113,9 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
     let mut points = Vec::new();
     let (mut hazards, mut lows, mut highs) = (Vec::new(), Vec::new(), Vec::new());
     let initial_at_risk = intervals.first().map(Interval::entering).unwrap_or_default();
-    // `later_derivative` is the derivative of the hazard with respect to any cell of a later interval. `past_sampling`
-    // and `past_noise` are the variances contributed by the cells up to this interval, the latter in units of one
-    // cell's noise variance.
+    // `later_derivative` is the derivative of the cumulative hazard (`hazard`) with respect to any cell of a later
+    // interval. `past_sampling` and `past_noise` are the variances contributed by the cells up to this interval, the
+    // latter in units of one cell's noise variance.
     let (mut hazard, mut later_derivative, mut past_sampling, mut past_noise) =
         (0.0, 0.0, 0.0, 0.0);
     for (index, (interval, end)) in intervals.iter().zip(ends).enumerate() {

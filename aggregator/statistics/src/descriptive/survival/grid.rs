@@ -52,6 +52,7 @@ impl GridArgs {
         Ok(())
     }
 
+    /// Returns the intervals for the column named `time`. `groups` is the number of groups that are compared.
     pub(super) fn compile(
         &self,
         schema: &Schema,

@@ -26,7 +26,7 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
     let (mut scores, mut covariance) = (vec![0.0; group_count], Matrix::diagonal(group_count, 0.0));
     // For each group, the scores' derivatives with respect to any of its cells in a later interval.
     let mut later_derivatives = vec![vec![0.0; group_count]; group_count];
-    let mut has_ended = false;
+    let mut is_risk_set_too_small = false;
     for index in 0..groups.first()?.len() {
         let intervals: Vec<&Interval> =
             groups.iter().filter_map(|group| group.get(index)).collect();
@@ -35,7 +35,7 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
         // Once few records are at risk, the groups' shares of the risk set are mostly noise, so the scores stop
         // accumulating. The loop continues, because a number at risk includes the cells of all later intervals, whose
         // noise therefore enters the covariance.
-        has_ended |= at_risk
+        is_risk_set_too_small |= at_risk
             <= MIN_AT_RISK_DEVIATIONS
                 * intervals.first()?.at_risk_noise(noise)
                 * (group_count as f64).sqrt();
@@ -50,6 +50,8 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
         for (group, (interval, later_derivatives)) in
             intervals.iter().zip(&mut later_derivatives).enumerate()
         {
+            // An interval has three cells: `events`, and the censored records weighted by the fractions of the interval
+            // before (`observed`) and after (`unobserved`) their censoring.
             let cell_variance = |squared_weight_sum: f64| {
                 noise * noise + if is_weighted { squared_weight_sum } else { 0.0 }
             };
@@ -59,7 +61,7 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
                 later_derivatives,
             );
             let mut event_derivatives = later_derivatives.clone();
-            if !has_ended && (events != 0.0 || noise > 0.0) {
+            if !is_risk_set_too_small && (events != 0.0 || noise > 0.0) {
                 let residual: Vec<f64> = risk_set_shares
                     .iter()
                     .enumerate()

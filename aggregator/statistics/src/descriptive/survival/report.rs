@@ -97,6 +97,8 @@ impl<'a> Estimates<'a> {
             .chunks(ends.len() * CELLS_PER_INTERVAL)
             .map(Interval::from_cells)
             .collect();
+        // `unobserved` weights each censored record by the fraction of the interval after its censoring time, so it is
+        // 0 if records are censored only at the ends of intervals.
         let is_on_grid = groups.iter().flatten().all(|interval| interval.unobserved.sum == 0.0);
         let is_step = is_exact && (is_on_grid || ends.len() > MAX_NOISY_INTERVALS);
         let curve = |(name, intervals): (GroupName, Vec<Interval>)| {
@@ -156,6 +158,7 @@ impl<'a> Estimates<'a> {
     fn at_time(&self, curve: &Curve, time: f64) -> Option<(f64, [f64; 3])> {
         let next = curve.points.iter().find(|point| point.time >= time)?;
         let last_point = curve.points.iter().take_while(|point| point.time <= time).last();
+        // `at_risk` is the number at risk at the start of a point's interval, and `remaining` the number at its end.
         let at_risk = if self.is_step || time == 0.0 { next.at_risk } else { next.remaining };
         Some((
             at_risk,

@@ -4,7 +4,8 @@
 use super::*;
 use crate::descriptive::testing::{Random, Row, assert_close, covers, parse, run, schema};
 
-/// The leukaemia remission times of Freireich and others (1963). Censored times are negative.
+/// The leukaemia remission times of Freireich and others (1963). In the two lists, a minus sign marks a censored time.
+/// The columns of a `Row` are `time`, `event`, `arm`, `stage` and `weight`.
 fn remissions() -> Vec<Row> {
     let treated =
         [6, 6, 6, -6, 7, -9, 10, -10, -11, 13, 16, -17, -19, -20, 22, 23, -25, -32, -32, -34, -35];
@@ -85,6 +86,7 @@ fn bands_cover_and_the_log_rank_test_keeps_its_level_under_noise() {
         }
         let (coverage, false_positive_rate) =
             (f64::from(covered) / f64::from(4 * REPEATS), f64::from(rejected) / f64::from(REPEATS));
+        // The nominal values are a coverage of 0.95 and a false positive rate of 0.05.
         assert!(
             (0.92..0.98).contains(&coverage) && (0.02..0.085).contains(&false_positive_rate),
             "{options:?}: {coverage}, {false_positive_rate}"
@@ -121,6 +123,7 @@ fn formulas_take_event_values_and_unusual_names() {
             .unwrap();
     let Analysis::Survival(survival) = request.compile(&schema(false)).unwrap() else { panic!() };
     let ends = tributary_analyses::descriptive::Intervals::Ends(vec![15.0, 30.0, 35.0]);
+    // `III` has index 2 among the stages I, II and III.
     assert_eq!((survival.event_value, survival.intervals), (2.0, ends));
 }
 

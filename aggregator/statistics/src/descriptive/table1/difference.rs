@@ -41,10 +41,10 @@ pub(super) fn compare_means(group: &Moments, reference: &Moments) -> Difference 
             + 2.0 * sign * variance_derivative * moments.sampling_covariance
                 / pooled_variance.sqrt()
             + variance_derivative * variance_derivative * moments.variance_sampling;
-        let effects = moments.mean_noise.iter().zip(moments.variance_noise);
-        noise_variance += effects
-            .map(|(mean, variance)| {
-                (sign * mean / pooled_variance.sqrt() + variance_derivative * variance).powi(2)
+        let noise_effects = moments.mean_noise.iter().zip(moments.variance_noise);
+        noise_variance += noise_effects
+            .map(|(effect_on_mean, effect_on_variance)| {
+                (sign * effect_on_mean / pooled_variance.sqrt() + variance_derivative * effect_on_variance).powi(2)
             })
             .sum::<f64>();
     }
@@ -112,17 +112,17 @@ fn compare_many_levels(group: &Shares, reference: &Shares) -> Difference {
     let (mut quadratic, mut trace, mut noise_trace, mut diagonal_squares) = (0.0, 0.0, 0.0, 0.0);
     let (mut group_derivatives, mut reference_derivatives) = (Vec::new(), Vec::new());
     for level in 0..group.levels.len() {
-        let ((first, first_variance), (second, second_variance)) =
+        let ((group_share, group_variance), (reference_share, reference_variance)) =
             (group.share(level), reference.share(level));
-        let mean = f64::midpoint(first, second);
+        let mean = f64::midpoint(group_share, reference_share);
         if mean <= 0.0 {
             return Err(TOO_MUCH_NOISE);
         }
-        let ratio = (first - second) / mean;
-        let variance = (first_variance.total() + second_variance.total()) / mean;
-        quadratic += ratio * (first - second);
+        let ratio = (group_share - reference_share) / mean;
+        let variance = (group_variance.total() + reference_variance.total()) / mean;
+        quadratic += ratio * (group_share - reference_share);
         trace += variance;
-        noise_trace += (first_variance.noise + second_variance.noise) / mean;
+        noise_trace += (group_variance.noise + reference_variance.noise) / mean;
         diagonal_squares += variance * variance;
         group_derivatives.push(2.0 * ratio - ratio * ratio / 2.0);
         reference_derivatives.push(-2.0 * ratio - ratio * ratio / 2.0);

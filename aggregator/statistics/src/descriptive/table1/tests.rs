@@ -137,7 +137,7 @@ fn intervals_cover_sampling_error_and_noise() {
 fn the_interval_of_a_difference_allows_for_heavy_tails() {
     // Times are uniform over a range of 2 and shifted by 3 in arm b. With probability 0.02, a row's time is increased
     // by 30, which makes it an outlier.
-    let truth = 3.0 / (1.0_f64 / 3.0 + 900.0 * 0.02 * 0.98).sqrt();
+    let true_standardised_difference = 3.0 / (1.0_f64 / 3.0 + 900.0 * 0.02 * 0.98).sqrt();
     for (weight, noise) in [("", 0.0), ("", 0.5), (" --weight weight", 0.0)] {
         let (mut random, mut covered) = (Random(6), 0);
         for _ in 0..300 {
@@ -154,7 +154,7 @@ fn the_interval_of_a_difference_allows_for_heavy_tails() {
             let rows: Vec<Row> = (0..4000).map(row).collect();
             let report =
                 analyse(&format!("--by arm --columns time{weight}"), &rows, noise, &mut random);
-            covered += u32::from(covers(&report.unwrap().json["differences"][0], truth));
+            covered += u32::from(covers(&report.unwrap().json["differences"][0], true_standardised_difference));
         }
         assert!((273..=296).contains(&covered), "noise {noise}{weight}: {covered} of 300");
     }
@@ -168,6 +168,7 @@ fn statistics_dominated_by_noise_are_withheld() {
     assert!(rows.iter().all(|row| row["mean"].is_null()
         && row["percent"].is_null()
         && row["withheld"].is_string()));
+    // The record count of arm a is withheld, so the table shows an upper bound that depends only on the noise level.
     assert_eq!(report.csv[1][3], "<199");
     assert_eq!(
         report.warnings[..2],

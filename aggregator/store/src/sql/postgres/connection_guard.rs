@@ -25,6 +25,7 @@ pub(crate) struct ConnectionGuard {
     /// The guard of the in-process mutex `write_gate`, which lets one connection at a time request the database's write
     /// lock.
     write_permit: Option<OwnedMutexGuard<()>>,
+    /// The name of the database, for error messages.
     name: Arc<str>,
 }
 

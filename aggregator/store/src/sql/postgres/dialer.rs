@@ -62,6 +62,7 @@ impl Dialer {
             if !self.has_several_hosts() {
                 return Err(server_error(cause, problem));
             }
+            // Any other cause, such as a rejected password, takes precedence over an unreachable host.
             overall_cause = if cause == FailureCause::Unreachable { overall_cause } else { cause };
             problems.push(format!("{}:{}: {problem}", options.get_host(), options.get_port()));
         }

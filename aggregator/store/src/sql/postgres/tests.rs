@@ -28,7 +28,7 @@ fn run_sql(postgres: &Postgres, port: u16, statements: &[&str]) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Replaces files of the server's data directory, and restarts it.
+/// Replaces files of the server's data directory, and restarts the server.
 fn restart_with(postgres: &Postgres, files: &[(&str, &str)]) {
     postgres.stop().unwrap();
     for (name, text) in files {
@@ -65,6 +65,7 @@ async fn documented_setup_needs_no_superuser_and_survives_password_rotation() {
 
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("password");
+    // `PASSWORD` is the placeholder password in the guide's SQL statements.
     write_secret(&file, "PASSWORD\n");
     let server =
         Server::parse(&format!("postgres://tributary@127.0.0.1:{port}/tributary")).unwrap();
@@ -74,6 +75,7 @@ async fn documented_setup_needs_no_superuser_and_survives_password_rotation() {
         "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'tributary'";
     run_sql(&postgres, port, &["ALTER ROLE tributary PASSWORD 'hunter2'", disconnect]);
     let error = store.clock().await.unwrap_err().to_string();
+    // 28P01 is PostgreSQL's error code for an invalid password.
     assert!(error.contains("28P01") && error.contains("password_file"), "{error}");
     fs::remove_file(&file).unwrap();
     let error = store.clock().await.unwrap_err();
@@ -128,6 +130,7 @@ async fn a_client_certificate_replaces_the_password_and_certificate_errors_name_
     let expect_refusal = async |server: &Server, expected_text: &str| {
         let error = Store::create(server, dir.path(), &KEY).await.unwrap_err();
         assert_eq!(error.failure_cause(), FailureCause::Refused, "{error}");
+        // `Other(` would indicate that the message contains the TLS library's raw debug output.
         assert!(
             error.to_string().contains(expected_text) && !error.to_string().contains("Other("),
             "{error}"

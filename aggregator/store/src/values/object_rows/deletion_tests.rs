@@ -35,6 +35,7 @@ async fn mock_bucket() -> (Objects, mpsc::Receiver<oneshot::Sender<u16>>) {
 
 async fn handle_request(stream: TcpStream, deletion_sender: mpsc::Sender<oneshot::Sender<u16>>) {
     let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    // Read up to the blank line (two bytes, CRLF) that ends the request's headers.
     while stream.read_line(&mut head).await.unwrap() > 2 {}
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
     let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
@@ -69,6 +70,7 @@ async fn pending_deletion_blocks_writes_of_that_object_only() {
                 assert!(error.to_string().contains("is being deleted"), "{error}");
                 assert!(error.failure_cause().is_temporary());
             };
+            // Mark the object as unreferenced since 1970, so that the next sweep deletes it.
             let insert_expired_mark =
                 query("INSERT INTO unnamed_object (sha256, since) VALUES ($1, 0)");
             insert_expired_mark.bind(object_name(&[byte])).execute(&store.pool).await.unwrap();
@@ -88,7 +90,8 @@ async fn pending_deletion_blocks_writes_of_that_object_only() {
             if status == 504 {
                 assert!(deletions.try_recv().is_err(), "a timed-out deletion is not retried");
                 assert_blocked().await;
-                // Move the deletion's start back by just over an hour, in milliseconds.
+                // Move the deletion's start back by just over an hour (in milliseconds), so that the deletion no longer
+                // counts as in flight.
                 let age_deletion =
                     "UPDATE unnamed_object SET deleting_since = deleting_since - 3600001";
                 query(age_deletion).execute(&store.pool).await.unwrap();

@@ -44,7 +44,7 @@ pub(crate) struct Object {
 }
 
 impl Store {
-    /// Stores new models and sums in this object store. Existing ones stay in the database.
+    /// Makes the store write new models and sums to the object store `objects`. Existing ones stay in the database.
     ///
     /// # Errors
     /// Returns any database error.
@@ -130,7 +130,7 @@ impl Store {
     }
 
     /// Deletes an object if its mark is older than `cutoff`, and returns whether it did. No transaction is open during
-    /// the request.
+    /// the deletion request to the object store.
     async fn delete_unreferenced(
         &self,
         objects: &Objects,

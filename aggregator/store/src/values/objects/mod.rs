@@ -37,7 +37,8 @@ pub struct Objects {
     /// The key prefix of this state's objects.
     prefix: String,
     backend: Backend,
-    /// The name of the marker file that binds this object store to the database, once this process has verified it.
+    /// The name of the marker file that binds this object store to the database, once this process has verified the
+    /// marker file.
     marker: Arc<OnceLock<String>>,
 }
 
@@ -149,7 +150,7 @@ impl Objects {
         let result = match &self.backend {
             Backend::Folder(folder) => {
                 // Once the marker is verified, the folder is never created again. Otherwise a write to an unmounted
-                // network share would recreate it on the local disk.
+                // network share would recreate the folder on the local disk.
                 if self.marker().is_none() {
                     folder
                         .create(&self.prefix)
@@ -176,6 +177,8 @@ impl Objects {
         Err(StoreError::BadObject { object: format!("{}/{key}", self.address), fault })
     }
 
+    /// Reads a key's bytes without verifying them, or returns `None` if the key is missing. `size` is the expected
+    /// length, which limits how much is read from a folder.
     async fn fetch(&self, key: &str, size: u64) -> Result<Option<Vec<u8>>, StoreError> {
         let found = match &self.backend {
             Backend::Folder(folder) => folder.read(key, size).await,

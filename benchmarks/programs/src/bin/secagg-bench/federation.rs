@@ -84,7 +84,7 @@ impl Federation {
         Ok(NodeConfig::new(self.roster.clone(), NodeIndex(node), identity)?)
     }
 
-    /// The aggregator's configuration.
+    /// Returns the aggregator's configuration. `uploads` is the number of nodes that may upload concurrently.
     ///
     /// # Errors
     /// If the aggregator's key does not match the roster. This cannot happen, because both derive from the same seed.

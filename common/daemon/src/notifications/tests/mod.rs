@@ -132,7 +132,7 @@ async fn only_whole_log_targets_get_history_and_all_resume_from_cursors() {
 
 #[cfg(unix)]
 #[tokio::test]
-async fn failing_or_hanging_target_blocks_no_other_target_and_misses_no_event() {
+async fn a_target_that_fails_or_hangs_holds_up_no_other_and_misses_nothing() {
     let (dir, log) = (tempfile::tempdir().unwrap(), InMemoryLog::default());
     let (dir, mut set) = (dir.path(), MetricSet::new("t"));
     let metrics = FollowMetrics::new(&mut set);

@@ -132,10 +132,10 @@ impl GaussianLimit {
         // The Gaussian's `ln delta` falls at a rate of about `epsilon / mu^2 - 1/2` per unit of epsilon.
         let decay = RELATIVE_JUMP_DECAY * (epsilon / mu_squared - 0.5).max(1.0);
         let pure_gaussian = Self { mu_squared, failure: 0.0, leak: 0.0, decay };
-        let jump = PrivacyProfile::new(&pure_gaussian, mu_squared).jump_excess(epsilon);
+        let delta_per_jump = PrivacyProfile::new(&pure_gaussian, mu_squared).jump_excess(epsilon);
         let limit = Self {
             failure: INFINITE_LOSS_DELTA_SHARE * delta / mu_squared,
-            leak: JUMP_DELTA_SHARE * delta / (jump * mu_squared),
+            leak: JUMP_DELTA_SHARE * delta / (delta_per_jump * mu_squared),
             ..pure_gaussian
         };
         limit.with_epsilon(epsilon, delta)
@@ -163,6 +163,7 @@ impl GaussianLimit {
     #[must_use]
     pub fn covering(&self, other: &Self) -> Self {
         let decay = self.decay.min(other.decay);
+        // Rescale a limit's `leak` to the common decay so that `leak / (2 decay + 1)` is preserved, rounding upwards.
         let leak = |limit: &Self| {
             if limit.decay == decay {
                 limit.leak
@@ -218,6 +219,8 @@ impl GaussianLimit {
     pub fn price(&self, noise: &SampledNoise, releases: u32) -> Result<Price, DpError> {
         let SampledNoise { sampling_rate, noise_multiplier } = *noise;
         LossMechanism::SampledGaussian { sampling_rate, noise_multiplier }.validate()?;
+        // Without sampling, a release is a plain Gaussian mechanism with `mu = 1 / noise_multiplier`. The last factor
+        // rounds the price upwards.
         if sampling_rate == 1.0 {
             let each = (1.0 / (noise_multiplier * noise_multiplier)) * (1.0 + 4.0 * f64::EPSILON);
             return Ok(Price { first: 0.0, step: 1, each });

@@ -1,4 +1,4 @@
-//! Explains why a model has no exact estimates, naming the terms at fault.
+//! Explains why an exact (noise-free) regression cannot be fitted, naming the terms at fault.
 
 use super::scaling::Scaling;
 use crate::AnalysisError;
@@ -11,7 +11,7 @@ const COLLINEAR_TOLERANCE: f64 = 2e-13;
 
 /// Checks that there are enough rows, and that the outcome and every term vary.
 pub(super) fn check_moments(design: &Design, scaling: &Scaling) -> Result<(), AnalysisError> {
-    let (count, counts) = (design.terms.len(), scaling.counts);
+    let (term_count, counts) = (design.terms.len(), scaling.counts);
     if counts.units <= design.result_names().len() as f64 {
         let unit = if design.records_per_person.is_some() { "persons" } else { "rows" };
         return Err(AnalysisError(format!(
@@ -22,8 +22,10 @@ pub(super) fn check_moments(design: &Design, scaling: &Scaling) -> Result<(), An
             counts.left_out
         )));
     }
-    let (outcome, spread) = scaling.moments(count);
-    if spread.is_none() && (design.family != Family::Cox || outcome < 0.5) {
+    // The outcome's column follows the terms. A Cox model can be fitted with a constant event indicator of 1, but not
+    // of 0.
+    let (outcome_mean, outcome_deviation) = scaling.moments(term_count);
+    if outcome_deviation.is_none() && (design.family != Family::Cox || outcome_mean < 0.5) {
         let problem = if design.family == Family::Cox {
             "no usable row has an event"
         } else {
@@ -38,7 +40,7 @@ pub(super) fn check_moments(design: &Design, scaling: &Scaling) -> Result<(), An
         _ => false,
     };
     let has_levels = |term: &usize| design.terms[*term].iter().any(|factor| factor.level.is_some());
-    let (empty, constant): (Vec<usize>, Vec<usize>) = (0..count)
+    let (empty, constant): (Vec<usize>, Vec<usize>) = (0..term_count)
         .filter(is_constant)
         .partition(|term| has_levels(term) && scaling.moments(*term).0.abs() < 1e-12);
     if !empty.is_empty() {
@@ -73,6 +75,7 @@ pub(in crate::regression) fn check_rank(
     let dependent = order[position];
     let column: Vec<f64> =
         order[..position].iter().map(|other| information[(*other, dependent)]).collect();
+    // These are the coefficients of the dependent term as a linear combination of the earlier ones.
     let weights =
         leading(position).inverse().map(|inverse| inverse.apply(&column)).unwrap_or_default();
     let is_involved = |(other, weight): &(&usize, f64)| {

@@ -24,8 +24,9 @@ use crate::{PublishedSum, RoundProgram, Shape};
 /// The number of initial rounds, which take full Newton steps and update the whitening matrix.
 const APPROACH_ROUNDS: usize = 3;
 
-/// The numbers of pooled rounds, whose results are averaged. Besides the score, `INFORMATION_ROUNDS` of them send the
-/// Fisher information, and `MEAT_ROUNDS` send the meat of the sandwich covariance (the scores' outer products).
+/// The numbers of pooled rounds, which are the final rounds whose results are averaged. Besides the score,
+/// `INFORMATION_ROUNDS` of them send the Fisher information, and `MEAT_ROUNDS` send the meat of the sandwich covariance
+/// (the scores' outer products).
 const INFORMATION_ROUNDS: usize = 7;
 const MEAT_ROUNDS: usize = 2;
 
@@ -42,7 +43,7 @@ const POOLED_MATRIX_SHARE: f64 = 0.35;
 enum Phase {
     Moments,
     Times,
-    /// A full Newton step, after which the whitening is renewed.
+    /// A full Newton step, after which the whitening matrix is recomputed.
     Approach,
     Norms,
     /// A damped step: the `k`-th pooled round takes `1 / k` of its Newton step. The whitening and the clip norms are
@@ -75,6 +76,7 @@ fn shares(phase: Phase, newton: &Newton) -> Shares {
     }
 }
 
+/// Returns the number of rounds and the largest vector length that any round needs.
 pub(super) fn shape(design: &Design) -> Shape {
     let (baseline, histogram) = match design.family {
         Family::Cox => {
@@ -136,6 +138,7 @@ fn replay(design: &Design, sums: &[PublishedSum]) -> Option<State> {
     Some(State { moments, baseline, newton, pooled })
 }
 
+/// Returns the computation of the round that follows the `earlier` sums, or `None` after the last round.
 pub(super) fn round(design: Design, earlier: &[PublishedSum]) -> Option<Box<dyn RoundProgram>> {
     let phase = *schedule(&design).get(earlier.len())?;
     match phase {
@@ -164,6 +167,7 @@ pub(super) fn round(design: Design, earlier: &[PublishedSum]) -> Option<Box<dyn 
 /// Computes the result from the sums of all rounds.
 pub(super) fn fit(design: &Design, sums: &[PublishedSum]) -> Option<Fit> {
     let State { moments, newton, pooled, .. } = replay(design, sums)?;
+    // In a logistic model, the rarer of the two outcomes counts as the event.
     let event_share = match design.family {
         Family::Logistic => Some(moments.outcome_mean.min(1.0 - moments.outcome_mean)),
         Family::Cox => Some(moments.outcome_mean),

@@ -61,14 +61,17 @@ pub(super) struct Measurement {
     pub matrix_noise: f64,
 }
 
-/// The state of the iteration. `ridge` and `cell_products` are the matrices of the same names in `TermMoments`, padded
-/// with zeros for the baseline's parameters. `trace_clip` bounds the trace of one unit's information matrix.
+/// The state of the iteration. For two terms with the same indicators, `ridge` holds the mean of their product among
+/// the rows that have these levels, and it is 0 elsewhere, including for the baseline's parameters. `cell_products` is
+/// like `ridge`, but treats binary numeric inputs as indicators too. `trace_clip` bounds the trace of one unit's
+/// information matrix.
 #[derive(Debug, Clone)]
 pub(super) struct Newton {
     pub point: Point,
     family: Family,
     /// Whether the scores may vary more than the model predicts: with overdispersion, weights or clusters.
     pub is_dispersed: bool,
+    /// The estimated number of privacy units.
     pub units: f64,
     /// The standard deviation of the noise in the first round, from which the clip norms are chosen.
     noise: f64,
@@ -181,6 +184,8 @@ impl Newton {
     pub fn whiten(&mut self) {
         let size = self.size();
         let is_unbounded = matches!(self.family, Family::Linear | Family::Poisson);
+        // Both values are per coordinate of the whitened score: `spread` is two standard deviations for an unbounded
+        // outcome, and `event_score` is the size that one event (a residual of 1) causes.
         let spread = if is_unbounded { 2.0 * self.dispersion.sqrt() } else { 0.0 };
         let event_score =
             if self.family == Family::Linear { 0.0 } else { 1.0 / self.variance.sqrt() };
@@ -216,8 +221,9 @@ impl Newton {
             * self.max_weight;
         let tail = Tail::fit(bins, noise, self.clip_norm, largest_norm);
         let mut last = bins.iter().rposition(|count| *count > VISIBLE_COUNT * noise).unwrap_or(0);
+        // Include the next bin too if its count passes the weaker threshold of 1.5 noise standard deviations.
         last += usize::from(bins.get(last + 1).is_some_and(|count| *count > 1.5 * noise));
-        let end = self.clip_norm * scores::norm_bin_end(last);
+        let last_bin_end = self.clip_norm * scores::norm_bin_end(last);
         // An unbounded outcome can have a tail that is too thin to show in the histogram, and clipping it causes bias.
         // The clip norm then gets a wider margin above the last significant bin, as long as the noise stays near the
         // sampling error.
@@ -229,13 +235,13 @@ impl Newton {
         // At this clip norm, the noise equals the sampling error.
         let break_even = (self.units * self.dispersion).sqrt() / self.pooled_score_noise();
         self.clip_norm =
-            self.clip_norm.max(1.2 * end).max((1.1 * break_even).min(wide_margin * end));
+            self.clip_norm.max(1.2 * last_bin_end).max((1.1 * break_even).min(wide_margin * last_bin_end));
         if self.family == Family::Linear {
             // If the outcome's bounds admit scores of over three times the clip norm, clipping ten such records can
             // bias a coefficient by a standard error. The noisy histogram cannot rule them out, so raise the clip
             // norm: the confidence intervals become wider but keep their coverage.
             let norm_at_bound = self.size().sqrt() * self.outcome_reach;
-            let conservative_norm = (1.8 * break_even).min(2.3 * end).min(norm_at_bound / 3.0);
+            let conservative_norm = (1.8 * break_even).min(2.3 * last_bin_end).min(norm_at_bound / 3.0);
             self.clip_norm = self.clip_norm.max(conservative_norm);
         }
         if let Some(tail) = tail.filter(|_| self.is_dispersed) {
@@ -257,8 +263,8 @@ impl Newton {
         // 200 increases of 5 % can raise the clip norm by a factor of 17,000, which only corrupt sums require.
         for _ in 0..200 {
             self.clipped_excess = tail.excess(self.clip_norm);
-            let error = self.pooled_score_noise() * libm::hypot(self.clip_norm, break_even);
-            if self.clipped_excess <= MAX_CLIPPING_BIAS * error {
+            let standard_error = self.pooled_score_noise() * libm::hypot(self.clip_norm, break_even);
+            if self.clipped_excess <= MAX_CLIPPING_BIAS * standard_error {
                 break;
             }
             self.clip_norm *= 1.05;
@@ -274,6 +280,8 @@ impl Newton {
         }
     }
 
+    /// Returns the factors that scale a unit's clipped score, matrix and dispersion to their shares of a squared
+    /// sensitivity of 1.
     pub fn factors(&self, shares: Shares) -> Factors {
         let matrix_clip = match shares.kind {
             MatrixKind::Information => self.trace_clip,
@@ -370,6 +378,7 @@ impl Newton {
         let (whitening, floor) = (&self.point.whitening, self.eigenvalue_floor(from.matrix_noise));
         let inverse =
             whitening.sandwich(&self.information).map_eigenvalues(|value| 1.0 / value.max(floor));
+        // As in the sandwich covariance, `bread` maps the whitened score to the change of the parameters.
         let bread = whitening.transpose().times(&inverse);
         let scales = self.curvature_scales(&Matrix::diagonal(whitening.size(), 1.0));
         (0..self.term_count).any(|term| {

@@ -60,12 +60,13 @@ pub(super) fn estimate(
     let score_variance =
         pooled.iter().map(|round| round.score_noise * round.score_noise).sum::<f64>()
             / (rounds * rounds);
-    let (step_variance, squared_step) =
+    let (information_variance, squared_step) =
         (information_noise * information_noise / 2.0, dot(&step, &step));
     let noise = Matrix::from_fn(size, |a, b| {
-        f64::from(a == b) * (score_variance + step_variance * squared_step)
-            + step_variance * step[a] * step[b]
+        f64::from(a == b) * (score_variance + information_variance * squared_step)
+            + information_variance * step[a] * step[b]
     });
+    // The bread is the covariance's outer factor, `W' J⁻¹`, converted to the columns' original units.
     let bread = unwhiten.times(&inverse);
     // The direction of the clipping bias is unknown, so its square is divided evenly among all directions.
     let bias = newton.clipped_excess / newton.units;
@@ -73,28 +74,29 @@ pub(super) fn estimate(
     let covariance =
         bread.sandwich(&noise.plus(1.0 / newton.units, &meat).plus(1.0, &squared_bias));
 
+    // A term's scale converts a change in its coefficient to a change in the linear predictor.
     let (scales, noise_covariance) =
         (newton.curvature_scales(&to_original_units), bread.sandwich(&noise));
     let mut fit = Fit::new(design, &values, &covariance, counts);
     fit.has_long_tail = newton.has_long_tail;
     for (index, term) in fit.terms.iter_mut().enumerate() {
         let row = bread.row(index);
-        let (scale, error) = (scales[index], covariance[(index, index)].sqrt());
-        let noise_error = noise_covariance[(index, index)].sqrt();
+        let (scale, standard_error) = (scales[index], covariance[(index, index)].sqrt());
+        let noise_standard_error = noise_covariance[(index, index)].sqrt();
         // Noise can move a rare level's coefficient to a point where its Fisher information is overestimated by the
         // factor `inflation`.
-        let inflation = libm::exp(scale * noise_error);
+        let inflation = libm::exp(scale * noise_standard_error);
         let relative_noise =
             inflation * information_noise * dot(row, row) / dot(row, unwhiten.row(index));
-        let drift = (later_values[index] - term.value).abs() / error;
+        let drift = (later_values[index] - term.value).abs() / standard_error;
         // The error of a Newton step is about half the step's square. This error must stay below half a standard error.
         let final_step = scale * dot(unwhiten.row(index), &step).abs();
         // For the term to count as converged, the step must also be short enough to be explained by noise, or at most a
         // tenth of a standard error.
         let has_converged = drift < MAX_DRIFT
-            && final_step <= scale * (MAX_DRIFT * noise_error).max(0.1 * error)
+            && final_step <= scale * (MAX_DRIFT * noise_standard_error).max(0.1 * standard_error)
             && final_step < MAX_FINAL_STEP
-            && final_step * final_step <= scale * error;
+            && final_step * final_step <= scale * standard_error;
         term.withheld = match (relative_noise < MAX_RELATIVE_NOISE, has_converged) {
             (true, true) => None,
             (true, false) => Some(Withheld::NotConverged),

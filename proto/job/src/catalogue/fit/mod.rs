@@ -53,7 +53,8 @@ pub fn fit(terms: &Terms, study: &Study) -> TermsMatch {
     }
 }
 
-/// Checks the permission code.
+/// Checks the permission code: `NRES` (no restriction), `GRU` (general research), `HMB` (health research), `DS` (one
+/// disease) or `POA` (populations and ancestry).
 fn check_permission(full_code: &str, study: &Study) -> CodeOutcome {
     let Some(research) = study.kind() else { return No };
     match (split_code(full_code), research) {
@@ -69,7 +70,8 @@ fn check_permission(full_code: &str, study: &Study) -> CodeOutcome {
     }
 }
 
-/// Checks a modifier code.
+/// Checks a modifier code, such as `NCU` (no commercial use), `NMDS` (no development of general methods) or `NPOA` (no
+/// research on populations and ancestry).
 fn check_modifier(full_code: &str, study: &Study) -> CodeOutcome {
     let exclude_if = |excluded: bool| if excluded { No } else { Yes };
     let research = study.kind();
@@ -93,6 +95,7 @@ fn check_modifier(full_code: &str, study: &Study) -> CodeOutcome {
                 Ask
             }
         }
+        // `TS` is a time limit in months, counted from the date on which the study was requested.
         ("TS", Some(months)) => {
             match months.parse().ok().and_then(|n| add_months(&study.asked.on, n)) {
                 Some(last_allowed_date) => exclude_if(study.until > last_allowed_date),

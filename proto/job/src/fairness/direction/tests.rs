@@ -12,7 +12,8 @@ fn uniform(mut state: u64) -> impl FnMut() -> f64 {
     }
 }
 
-/// A direction round with three inputs, for positive records of the first two groups.
+/// A direction round with three inputs and a bias (width 4), for positive records of the first two groups. `records`
+/// holds the numbers of such held-out records in group 1 and group 0.
 fn direction(records: [f64; 2]) -> Direction {
     let gap = Gap { column: 0, groups: [1, 0], label: Some(true), records };
     Direction { gap, width: 4, holdout: 0.25, clipping: None }
@@ -74,7 +75,7 @@ fn clipped_record_adds_to_the_gap_gradient_but_not_the_hessian() {
     let any_label = Direction { gap: Gap { label: None, ..clipped.gap }, ..clipped };
     any_label.add_to_gradient(&[1], false, &x, p, &mut sum);
     // The record is in the smaller group, so each input is multiplied by `SECONDARY_WEIGHT * 4 p (1 - p)` and divided
-    // by the norm of the inputs, which is 2.
+    // by the norm of the inputs, which is 2 including the bias input of 1.
     let expected = [0.192, -0.192, 0.192, 0.192];
     let gradient = sum.iter().skip(triangle_len(4));
     assert!(

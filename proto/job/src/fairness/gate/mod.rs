@@ -88,7 +88,7 @@ impl Gate {
     #[must_use]
     pub fn evaluate(&self, sum: &[i64], wording: Wording) -> GateResult {
         let records = self.in_records(sum);
-        let lines = self.evaluate_criteria(&records);
+        let criteria = self.evaluate_criteria(&records);
         let to_result = |criterion: &Criterion<'_>| {
             let names = criterion.groups.names();
             let name = |group: usize| names.get(group).cloned().unwrap_or_default();
@@ -105,10 +105,10 @@ impl Gate {
                 ),
             }
         };
-        let verdict = lines.iter().map(Criterion::verdict).max();
+        let verdict = criteria.iter().map(Criterion::verdict).max();
         GateResult {
             verdict: verdict.unwrap_or(Verdict::Inconclusive),
-            lines: lines.iter().map(to_result).collect(),
+            lines: criteria.iter().map(to_result).collect(),
             figures: figures(
                 &self.groups,
                 &self.cells(),
@@ -122,6 +122,7 @@ impl Gate {
     /// If the metric is restricted to one label, only records with that label count.
     pub fn min_records(&self) -> impl Iterator<Item = (&GateSpec, f64)> {
         let parameters = self.rate_parameters(z_score(1));
+        // Zero counts are always too few, and the resulting error states the required number of records.
         let shortfall =
             move |metric| Rate::from_counts(metric, &Counts::default(), &parameters).err();
         self.spec
@@ -130,7 +131,7 @@ impl Gate {
             .filter_map(move |criterion| Some((criterion, shortfall(criterion.metric)?.needed)))
     }
 
-    /// Whether there is a gap to explain after this sum: see [`Self::gap`].
+    /// Whether this fairness sum shows a gap between groups to attribute to agencies: see [`Self::gap`].
     pub(crate) fn leaves_a_gap(&self, sum: &[i64]) -> bool {
         self.gap(sum).is_some()
     }
@@ -138,11 +139,11 @@ impl Gate {
     /// Returns the gap of the first criterion with a failed or inconclusive pair; `None` if there is no such pair.
     pub(super) fn gap(&self, sum: &[i64]) -> Option<Gap> {
         let records = self.in_records(sum);
-        let lines = self.evaluate_criteria(&records);
+        let criteria = self.evaluate_criteria(&records);
         let is_not_passing = |criterion: &&Criterion<'_>| {
             criterion.worst.is_some_and(|pair| pair.verdict != Verdict::Pass)
         };
-        let criterion = lines.iter().find(is_not_passing)?;
+        let criterion = criteria.iter().find(is_not_passing)?;
         let (column, pair, label) =
             (criterion.column, criterion.worst?, criterion.spec.metric.label());
         // For a metric over all records, such as accuracy or the selection rate, order the two groups by mean predicted
@@ -184,6 +185,7 @@ impl Gate {
             .collect();
         let pairs =
             columns.iter().map(|(_, (_, groups))| groups.count() * (groups.count() - 1) / 2);
+        // The z-score has a Bonferroni correction for the total number of pairs of groups in all criteria.
         let parameters = self.rate_parameters(z_score_with(pairs.sum::<usize>() as u32, exp));
         let cells = self.cells();
         let criterion = |(spec, column)| Criterion::new(spec, column, &cells, records, &parameters);
@@ -237,8 +239,8 @@ impl Gap {
         high.min(low)
     }
 
-    /// Returns 0 if a record is in the group with the higher mean probability, 1 if it is in the lower one, and `None`
-    /// otherwise. `groups` holds the record's group index for each group column.
+    /// Returns 0 if a record is in the group with the higher mean probability, 1 if it is in the group with the lower
+    /// mean probability, and `None` otherwise. `groups` holds the record's group index for each group column.
     pub(super) fn side(&self, groups: &[u8]) -> Option<usize> {
         let group = usize::from(*groups.get(self.column)?);
         self.groups.iter().position(|side| *side == group)

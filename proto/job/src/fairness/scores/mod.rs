@@ -94,8 +94,8 @@ impl Scores {
             .zip(&influence.direction)
             .map(|(x, influence)| x * influence)
             .sum();
-        // A malicious aggregator may have forged the direction's sum. Infinity times 0 is NaN, which would corrupt the
-        // sum of all scores.
+        // A malicious aggregator may have forged the direction round's sum so that the projection is infinite. Infinity
+        // times 0 is NaN, which would corrupt the sum of all scores.
         let projection = projection.clamp(f64::MIN, f64::MAX);
         let clipped_residual =
             (p - f64::from(u8::from(label))) * self.direction.clip_factor(&inputs, p, label);
@@ -114,8 +114,8 @@ impl Scores {
         out: &mut [f64],
     ) {
         let max_score = self.influence.as_ref().map_or(1.0, |influence| influence.max_score);
-        // The score is in `[-1, 1]` for any clip norm. A record adds to only one count, so its squared norm is at most
-        // `PRIMARY_WEIGHT^2 + SECONDARY_WEIGHT^2 = 1`.
+        // After division by `max_score`, the score is in `[-1, 1]`. A record adds to only one count, so its squared
+        // norm is at most `PRIMARY_WEIGHT^2 + SECONDARY_WEIGHT^2 = 1`.
         let score = (self.score(x, p, label) / max_score).clamp(-1.0, 1.0);
         let count_index = match self.direction.gap.side(groups) {
             Some(side) => 2 * side + usize::from(label),
@@ -198,8 +198,8 @@ fn total(agencies: &[AgencySums<'_>], noise: f64) -> (f64, f64) {
     })
 }
 
-/// Computes each agency's result relative to the [`total`]. `relative_error` is the relative standard deviation of the
-/// approximation error.
+/// Computes each agency's result relative to the [`total`]. `sigma` is the standard deviation of the noise in each
+/// coordinate of the round's sum, and `relative_error` is the relative standard deviation of the approximation error.
 fn agency_parts(
     agencies: &[AgencySums<'_>],
     max_score: f64,
@@ -220,6 +220,8 @@ fn agency_parts(
         // Removing the agency gives the remaining records more weight.
         let remaining_share = 1.0 - share;
         let value = max_score * (agency_sums.score - share * total_score) / remaining_share;
+        // The numerator of `value` contains this agency's noise with weight `remaining_share`, and the independent
+        // noise of every other agency with weight `share`.
         let noise_factor = (remaining_share * remaining_share + share * share * other_agencies)
             .sqrt()
             / remaining_share;
@@ -244,7 +246,8 @@ fn agency_parts(
     parts
 }
 
-/// Returns the share of positive records, if the total count is significantly above the noise.
+/// Returns the share of positive records, if the total count is significantly above `noise`, the standard deviation of
+/// one count. The interval extends `deviations` standard deviations to each side.
 fn positives(
     (negative_count, positive_count): (f64, f64),
     noise: f64,

@@ -14,6 +14,7 @@ const RECORDS: usize = 1000;
 struct Record {
     agency: usize,
     is_held_out: bool,
+    /// The group index: 0 for women and 1 for men.
     sex: u8,
     label: bool,
     x: [f32; 3],
@@ -32,22 +33,22 @@ fn predict(model: &Model, x: &[f32; 3]) -> f64 {
 fn train_model<'a>(records: impl Iterator<Item = &'a Record> + Clone, clip_norm: f64) -> Model {
     let mut model = [0.0; 4];
     for _ in 0..12 {
-        let (mut matrix, mut gradient) = ([4, 3, 2, 1].map(|n| vec![0.0; n]), [0.0; 4]);
+        let (mut hessian_upper_triangle, mut gradient) = ([4, 3, 2, 1].map(|n| vec![0.0; n]), [0.0; 4]);
         for record in records.clone() {
             let p = predict(&model, &record.x);
             let [a, b, c] = record.x.map(f64::from);
             let x = [a, b, c, 1.0];
             let error = p - f64::from(u8::from(record.label));
-            let length = x.iter().map(|v| v * v).sum::<f64>().sqrt() * error.abs();
-            let error = if length > clip_norm { error * clip_norm / length } else { error };
-            for (i, row) in matrix.iter_mut().enumerate() {
+            let gradient_norm = x.iter().map(|v| v * v).sum::<f64>().sqrt() * error.abs();
+            let error = if gradient_norm > clip_norm { error * clip_norm / gradient_norm } else { error };
+            for (i, row) in hessian_upper_triangle.iter_mut().enumerate() {
                 gradient[i] += x[i] * error;
                 row.iter_mut()
                     .zip(&x[i..])
                     .for_each(|(to, other)| *to += p * (1.0 - p) * x[i] * other);
             }
         }
-        let step = Cholesky::factorise(&matrix, 1e-3).unwrap().solve(&gradient).unwrap();
+        let step = Cholesky::factorise(&hessian_upper_triangle, 1e-3).unwrap().solve(&gradient).unwrap();
         model.iter_mut().zip(step).for_each(|(to, step)| *to -= step);
     }
     model
@@ -214,7 +215,7 @@ fn score_uses_the_clipped_gradient_from_version_8() {
         .replace("epsilon = 2.0", "noise_multiplier = 1.0")
         .replace("hidden = [4]", "hidden = []");
     let (manifest, x) = (crate::plan::tests::manifest(&text), [1.0, -1.0, 1.0]);
-    for (version, clipped) in [(7, 0.8), (8, 0.5)] {
+    for (version, negative_label_score) in [(7, 0.8), (8, 0.5)] {
         let job = Job::new(crate::Manifest { version, ..manifest.clone() }).unwrap();
         let state = before_attribution(&job);
         let influence = Influence { direction: vec![0.0, 0.0, 0.0, 2.0], max_score: 10.0 };
@@ -223,7 +224,7 @@ fn score_uses_the_clipped_gradient_from_version_8() {
         // With a 1 appended for the bias, `x` has norm 2, so the normalised bias input is 0.5. The gradient has norm
         // 1.6 for a negative label and 0.4 for a positive one.
         let found = [false, true].map(|label| scores.score(&x, 0.8, label));
-        let expected = [clipped, -0.2];
+        let expected = [negative_label_score, -0.2];
         let is_close =
             found.iter().zip(expected).all(|(found, expected)| (found - expected).abs() < 1e-12);
         assert!(is_close, "version {version}: {found:?}");
@@ -237,7 +238,9 @@ fn before_attribution(job: &Job) -> ModelState {
     while let Some(planned) = job.plan().next(&state).filter(|p| !p.operation.is_by_agency()) {
         let mut sum = vec![0; planned.vector_len as usize];
         if planned.operation.name() == "fairness" {
-            // Of 5,000 positives per group, half of the women and nearly all of the men are predicted positive.
+            // Of 5,000 positives per group, half of the women and 90 % of the men are predicted positive. Each group
+            // has five coordinates: true negatives, false positives, false negatives, true positives and the sum of
+            // predicted probabilities.
             let records = [0.0, 0.0, 2500.0, 2500.0, 2500.0, 0.0, 0.0, 500.0, 4500.0, 4500.0];
             let records = records.map(|records| (records * planned.scale()) as i64);
             sum.iter_mut().zip(records).for_each(|(to, records)| *to = records);
@@ -266,6 +269,7 @@ fn record_contribution_stays_within_the_planned_clip_norm() {
                     let mut sum = vec![0.0; Scores::coordinates(5)];
                     scores.add(i, &[i as u8 % 3, 0], label, &x, p, &mut sum);
                     let norm = sum.iter().map(|v| v * v).sum::<f64>().sqrt();
+                    // The record's count alone contributes `SECONDARY_WEIGHT` (0.6) to the norm.
                     assert!((0.59..=1.0 + 1e-12).contains(&norm), "{x:?} {p} {label}: {norm}");
                     let agency_coordinates =
                         i * COORDINATES_PER_AGENCY..(i + 1) * COORDINATES_PER_AGENCY;

@@ -4,6 +4,8 @@ use super::*;
 use crate::fairness::tests::text;
 use crate::plan::tests::{JOB, plan};
 
+/// A repair section. `keep` has, for each sex, the fractions of negative and positive records that training keeps.
+/// `share` is the expected fraction of all records that is kept.
 const REPAIR: &str = "\n[repair]\nby = \"sex\"\nkeep = [[0.31, 1.0], [0.55, 0.4]]\nshare = 0.6\n";
 
 fn assert_rejected(text: &str, expected: &str) {
@@ -13,8 +15,8 @@ fn assert_rejected(text: &str, expected: &str) {
 
 #[test]
 fn invalid_fairness_settings_give_specific_errors() {
-    let fair = text("attribution = true\n");
-    assert!(JobSpec::from_toml(&fair).is_ok());
+    let fairness_job = text("attribution = true\n");
+    assert!(JobSpec::from_toml(&fairness_job).is_ok());
     for (from, to, expected) in [
         ("difference = 0.1", "difference = 1.0", "must be in (0, 1)"),
         ("difference = 0.1", "difference = 0.1, ratio = 0.8", "either difference or ratio"),
@@ -39,15 +41,15 @@ fn invalid_fairness_settings_give_specific_errors() {
         ("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"", "no noise to protect the records"),
         ("{ column = \"sex\", values", "{ column = \"y\", values", "y is the label"),
     ] {
-        let changed = fair.replace(from, to);
-        assert_ne!(changed, fair, "{from}");
+        let changed = fairness_job.replace(from, to);
+        assert_ne!(changed, fairness_job, "{from}");
         assert_rejected(&changed, expected);
     }
-    let (unused, _) = fair.split_once("[fairness]").unwrap();
-    assert_rejected(unused, "the groups are unused");
-    let empty =
-        fair.replace("{ metric = \"true_positive_rate\", by = \"sex\", difference = 0.1 }", "");
-    assert_rejected(&empty, "fairness.gate");
+    let (with_unused_groups, _) = fairness_job.split_once("[fairness]").unwrap();
+    assert_rejected(with_unused_groups, "the groups are unused");
+    let with_empty_gate =
+        fairness_job.replace("{ metric = \"true_positive_rate\", by = \"sex\", difference = 0.1 }", "");
+    assert_rejected(&with_empty_gate, "fairness.gate");
 }
 
 #[test]

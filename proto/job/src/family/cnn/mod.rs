@@ -151,6 +151,7 @@ mod tests {
         assert_eq!(tensors, expected);
         assert_eq!(model.parameters(396, 10), Some(layout.total() as u64));
         let values = layout.initial_parameters(5);
+        // `conv1.weight` has 4 * 27 = 108 values and a fan-in of 3 * 3 * 3 = 27.
         assert!(values[..108].iter().all(|v| v.abs() <= 1.0 / 27f32.sqrt() + 1e-6));
         assert_eq!(values, layout.initial_parameters(5));
         assert_ne!(values, layout.initial_parameters(6));

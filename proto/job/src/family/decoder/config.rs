@@ -77,6 +77,7 @@ mod tests {
         };
         let llama = build_config(&Decoder { norm: NormKind::Rms, ..decoder(8, 2) }, &text);
         assert_eq!(llama["model_type"], "llama");
+        // The vocabulary has the three listed characters and one token for all others. The line feed has index 2.
         assert_eq!((&llama["vocab_size"], &llama["bos_token_id"]), (&json!(4), &json!(2)));
         assert_eq!(build_config(&decoder(8, 2), &text)["model_type"], "stablelm");
     }

@@ -108,6 +108,7 @@ pub(super) fn parameters(base: &Encoder, lora: &LoraSpec, logits: u64) -> Option
     let parameters_per_rank = parameters_per_rank.fold(0u64, u64::saturating_add);
     let adapters = u64::from(lora.rank).checked_mul(parameters_per_rank)?;
     let adapters = adapters.checked_mul(lora.blocks(base.layers).len() as u64)?;
+    // For pairs of texts, the head's only input is their cosine similarity.
     let head_inputs = if base.pairs { 1 } else { u64::from(base.width) };
     logits.checked_mul(head_inputs + 1)?.checked_add(adapters)
 }
@@ -139,9 +140,9 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
 }
 
 impl Encoder {
-    /// Returns the bytes per text and thread in the pure Rust trainer. The estimate counts the adapted blocks and one
-    /// extra block. Each block needs eleven vectors of model width and three of feed-forward width per token. Each
-    /// attention head also needs two values per token pair, and its inputs and outputs.
+    /// Estimates the bytes that one thread of the pure Rust trainer needs to process one text. The estimate counts the
+    /// adapted blocks and one extra block. Each block needs eleven vectors of model width and three of feed-forward
+    /// width per token. Each attention head also needs two values per token pair, and its inputs and outputs.
     pub fn bytes_per_text(&self, context: u32) -> u64 {
         let blocks =
             self.lora.as_ref().map_or(self.layers, |lora| lora.blocks(self.layers).len() as u32);
@@ -150,10 +151,10 @@ impl Encoder {
             [blocks, self.width, self.heads, self.hidden, tokens].map(u64::from);
         let padded = |elements: u64| elements.next_multiple_of(ROW_ALIGNMENT);
         let head_width = width / heads.max(1);
-        let head =
+        let values_per_head =
             tokens * (2 * padded(tokens) + 4 * padded(head_width)) + head_width * padded(tokens);
         let vectors = tokens * (11 * padded(width) + 3 * padded(hidden));
-        4 * (blocks + 1) * (vectors + heads * head)
+        4 * (blocks + 1) * (vectors + heads * values_per_head)
     }
 }
 
@@ -200,12 +201,16 @@ mod tests {
         let lora = LoraSpec { rank: 3, alpha: 6.0, targets, layers: None };
         let layout = layout(&encoder(None), &lora, 1);
         let names: Vec<_> = layout.tensors().iter().map(|t| t.name.as_str()).collect();
+        // Two blocks have two adapters of two matrices each, and the head has a weight and a bias.
         assert_eq!(names.len(), 2 * 2 * 2 + 2);
         assert_eq!(names[0], "base_model.model.encoder.layer.0.attention.self.query.lora_A.weight");
         assert_eq!(names[9], "base_model.model.classifier.bias");
+        // An adapter has `rank * (inputs + outputs)` parameters. The query layer maps 8 values to 8, and the down layer
+        // 12 to 8. The head has 8 weights and a bias.
         assert_eq!(layout.total(), 2 * (3 * 16 + 3 * 20) + 8 + 1);
         assert_eq!(parameters(&encoder(None), &lora, 1), Some(layout.total() as u64));
         let values = layout.initial_parameters(1);
+        // The first adapter's matrix B starts at zero, whereas its matrix A (the first 24 values) is random.
         let b = &layout.tensors()[1];
         assert!(values[b.offset..b.offset + b.len()].iter().all(|v| *v == 0.0));
         assert!(values[..24].iter().any(|v| *v != 0.0));

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use super::{ENCODER_EPSILON, Encoder};
 use crate::model::layout::{Initial, ParameterLayout};
 
-/// Counts the parameters with a classification head, or with the masked-token head if `logits` is `None`. Returns
-/// `None` on overflow.
+/// Counts the parameters with a classification head of `logits` outputs, or with the masked-token head if `logits` is
+/// `None`. Returns `None` on overflow.
 pub(super) fn parameters(encoder: &Encoder, logits: Option<u64>) -> Option<u64> {
     let Encoder { layers, width, hidden, vocabulary, positions, .. } = *encoder;
     let [layers, width, hidden, vocabulary, positions] =
@@ -20,6 +20,7 @@ pub(super) fn parameters(encoder: &Encoder, logits: Option<u64>) -> Option<u64> 
     let block = 4 * width * width + 2 * width * hidden + 9 * width + hidden;
     let head = match logits {
         Some(logits) => u128::from(logits) * (width + 1),
+        // The masked-token head has one bias per token, a dense layer with its bias, and a layer normalisation.
         None => vocabulary + width * width + 3 * width,
     };
     u64::try_from(embeddings + layers * block + head).ok()

@@ -141,6 +141,7 @@ impl Family for Encoder {
         let problem =
             format!("is {} tokens, but the model has {} positions", text.context, self.positions);
         require(text.context <= self.positions, "data.text.context", problem)?;
+        // The first check limits the token positions of a microbatch, and the second its logits.
         check_memory(self.microbatch, text.context, 1)?;
         let predicted_tokens =
             self.masking.map_or(1, |share| masked_token_count(share, text.context as usize));

@@ -176,6 +176,7 @@ mod tests {
         assert_eq!(network.frozen_values(), [true, true, true, false]);
         assert_eq!(network.cached_values(&network.frozen_values()), [2]);
         assert!(network.trains_head_alone());
+        // The ReLU's 4 outputs are cached, and `body` has 12 weights. Each number takes 4 bytes.
         assert_eq!((network.cached_bytes(), network.base_bytes()), (16, 48));
         // Only the head is trained and transmitted.
         assert_eq!((network.parameters(3, 2), network.layout(3, 2).total()), (Some(8), 8));
@@ -183,6 +184,7 @@ mod tests {
             crate::spec::LabelSpec::binary("y", "1", "0"),
             Vec::new(),
         ));
+        // Loading the weights file holds two copies of the 48 bytes of `body`.
         assert_eq!((memory.frozen, memory.cached_per_record), (96, 16));
     }
 

@@ -19,8 +19,8 @@ enum StepDescription {
 }
 
 impl Graph {
-    /// Returns the hex SHA-256 of the inputs, steps, and tensor names, shapes and initialisation. It is independent of
-    /// a job's data and seed.
+    /// Returns the hex SHA-256 of the inputs, steps, and tensor names, shapes and initialisation. The hash also covers
+    /// the target and the base model, and is independent of a job's data and seed.
     ///
     /// Initialisation is included because, without noise, maliciously chosen weights can leak single records (Fowl et
     /// al. 2022). The target is included because the same network can leak records when trained as an autoencoder.

@@ -122,7 +122,8 @@ pub(super) fn check_model_origin(
     require(revision.is_none_or(is_commit), &format!("{section}.revision"), problem)
 }
 
-/// Describes a public model for a steward. The name is untrusted, so the hash of a weights file is shown too.
+/// Describes a public model for a data steward. The job's author chooses the name, so the hash of a weights file is
+/// shown too.
 pub(super) fn describe_base(name: &str, sha256: &str) -> String {
     format!("{name:?} (file {})", sha256.get(..12).unwrap_or_default())
 }

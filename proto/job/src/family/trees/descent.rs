@@ -7,8 +7,8 @@ use super::contrasts::LeafContrast;
 use super::forest::{FEATURE_STATS_LEN, MOMENTUM};
 use super::grow::{ForestGrower, Step};
 
-/// Total step length over all rounds as a function of the signal-to-noise ratio S: `min(0.4 S, S^2 / 1000)`. Tuned on
-/// eighteen public tables of 3,000 to 260,000 records.
+/// The two constants of `min(0.4 S, S^2 / 1000)`, which limits the total step length over all rounds at the
+/// signal-to-noise ratio S. They were tuned on eighteen public tables of 3,000 to 260,000 records.
 const TOTAL_STEP: (f64, f64) = (0.4, 1000.0);
 
 /// Maximum step per round. The curvature is at most 1, so descent with a momentum of 0.8 is stable for steps up to
@@ -67,17 +67,18 @@ impl ForestGrower {
         let (depth, outputs) = (self.shape.depth(), self.shape.outputs());
         let contrasts = LeafContrast::for_depth(depth);
         let trees = sums.chunks_exact(contrasts.len() * outputs).take(self.shape.candidate_count());
-        for (number, tree) in trees.enumerate() {
+        for (candidate_index, tree) in trees.enumerate() {
             for (contrast, sums) in contrasts.iter().zip(tree.chunks_exact(outputs)) {
                 let Some(level) = contrast.level() else { continue };
                 // A stored split has three values, of which the first is its column. `level` counts upwards from the
                 // tree's deepest level.
-                let split = self.shape.candidate(number).start + 3 * (depth - 1 - level);
+                let split = self.shape.candidate(candidate_index).start + 3 * (depth - 1 - level);
                 let offset = self.shape.feature_stats().start
                     + FEATURE_STATS_LEN * parameters[split] as usize;
-                let excess: f64 = sums.iter().map(|sum| sum * sum / (noise * noise) - 1.0).sum();
+                let summed_gain: f64 = sums.iter().map(|sum| sum * sum / (noise * noise) - 1.0).sum();
+                // A feature's two statistics are the number of its evaluated splits and their total gain.
                 parameters[offset] += 1.0;
-                parameters[offset + 1] += (excess / outputs as f64) as f32;
+                parameters[offset + 1] += (summed_gain / outputs as f64) as f32;
             }
         }
     }

@@ -53,7 +53,7 @@ impl SplitRng {
     }
 
     /// Draws a split in its stored form (column, cut, branch for missing values), choosing the column with the given
-    /// probabilities.
+    /// probabilities. `cuts` holds `CUTS` candidate cuts for each column.
     pub(super) fn draw_split(
         &mut self,
         probabilities: &[f64],
@@ -68,10 +68,12 @@ impl SplitRng {
         });
         let column = chosen.unwrap_or_else(|| self.uniform_index(columns.len()));
         let (draw_of_ten, cut_index) = (self.uniform_index(10), self.uniform_index(CUTS));
+        // `ranked_splits_in_ten` is the probability, in tenths, that a categorical split uses the categories' ranking.
         let splits_by_rank = draw_of_ten < trees.sum_kind().ranked_splits_in_ten();
         // A categorical split either cuts the categories' ranking by outcome, or uses a random subset. In the second
         // case, the stored cut is the negated seed for `random_subset`.
         let subset_seed = -((self.next_u32() % (MAX_EXACT_INTEGER - 1) + 1) as f32);
+        // `columns` holds each column's number of categories, which is 0 for a numeric column.
         let is_numeric = columns.get(column).is_none_or(|values| *values == 0);
         let cut = if is_numeric || splits_by_rank {
             cuts[column * CUTS + cut_index]
@@ -153,7 +155,8 @@ mod tests {
             [0.5, 0.5],
             "probabilities must stay uniform until there are enough evaluations"
         );
-        // Each of three columns has 40 evaluations, followed by its excess signal. Only the first is informative.
+        // Each of three columns has 40 evaluations, followed by its excess signal. Only the first is informative, so it
+        // gets all of `EVIDENCE_SHARE` (0.6), and each column gets a third of the remaining 0.4.
         let probabilities = column_probabilities(&[40.0, 400.0, 40.0, 0.0, 40.0, -30.0]);
         assert!((probabilities.iter().sum::<f64>() - 1.0).abs() < 1e-12);
         assert!(

@@ -86,7 +86,8 @@ impl Trees {
     }
 }
 
-/// Writes the estimates from noisy counts into a forest's parameters. `noise` is each count's standard deviation.
+/// Writes the estimates from noisy counts into a forest's parameters. `noise` is the standard deviation of the noise in
+/// each count.
 pub(super) fn store_estimates(
     trees: &Trees,
     shape: Shape,
@@ -100,7 +101,7 @@ pub(super) fn store_estimates(
     let shares = outcome_frequencies(totals);
     let intercepts = &mut parameters[shape.intercepts()];
     match intercepts {
-        // Numeric labels are centred, so their intercept stays 0.
+        // Only class labels, which have no moments, get an intercept here. For other labels it stays 0.
         _ if kind.moments() > 0 => {}
         [intercept] => *intercept = ln(shares[1] / shares[0]) as f32,
         intercepts => {
@@ -115,6 +116,7 @@ pub(super) fn store_estimates(
     parameters[shape.curvature()] = curvature as f32;
     let (mut rank_offset, mut marginal_offset) = (shape.ranks().start, shape.marginals().start);
     for (column, categories) in trees.columns.iter().enumerate() {
+        // A column with 0 categories is numeric.
         let counts_per_bin = if *categories == 0 { 1 } else { outcomes };
         let (column_counts, rest) = counts.split_at(bins(*categories) * counts_per_bin);
         counts = rest;
@@ -181,6 +183,7 @@ fn outcome_frequencies(totals: &[f64]) -> Vec<f64> {
 
 /// Sorts a column's categories by increasing rate of the last outcome. `share` is that outcome's overall frequency.
 fn order_by_outcome(counts: &[f64], outcomes: usize, share: f64, noise: f64) -> Vec<usize> {
+    // A category's excess is its rate minus the overall rate, shrunk towards 0 by the prior's pseudo-records.
     let (prior_records, noise_factor) = PRIOR;
     let excess = |bin: &[f64]| {
         let record_count: f64 = bin.iter().sum();
@@ -277,7 +280,7 @@ mod tests {
 
     #[test]
     fn categories_are_ordered_by_outcome_rate() {
-        // The numbers of negative and positive records in each of four categories.
+        // The numbers of negative and positive records in each of four categories. Overall, about 47 % are positive.
         let counts = [500.0, 500.0, 900.0, 100.0, 10.0, 990.0, 700.0, 300.0];
         assert_eq!(order_by_outcome(&counts, 2, 0.47, 0.0), [1, 3, 0, 2]);
     }

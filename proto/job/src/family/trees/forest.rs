@@ -1,7 +1,8 @@
 //! A forest stored as one flat parameter vector: the trees so far, the next round's candidates and per-feature
 //! statistics.
 //!
-//! The tensors, in order (a tensor with training methods in parentheses exists only for those methods):
+//! The tensors, in order (a tensor with tree-building methods in parentheses exists only for those variants of
+//! `Method`):
 //!
 //! - `grown`: the number of trees so far.
 //! - `start`: the intercept of each output.
@@ -62,6 +63,7 @@ pub struct Shape {
     depth: usize,
     trees_per_round: usize,
     candidate_count: usize,
+    /// The maximum number of trees that the forest can hold.
     trees: usize,
     outputs: usize,
     intervals: usize,
@@ -73,7 +75,7 @@ pub struct Shape {
     columns_per_stage: usize,
 }
 
-/// The split condition of one tree level.
+/// The split condition that all nodes of one tree level share.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Split {
     /// Index of the column.

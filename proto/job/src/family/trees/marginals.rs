@@ -42,13 +42,14 @@ impl Trees {
         if self.method != Method::Centred {
             return 1.0;
         }
-        let label = (1 + outcomes.moments_squared_norm()) as f64;
-        let all_columns = label * (1.0 - LABEL_SHARE) / LABEL_SHARE;
-        (all_columns / self.columns.len().max(1) as f64).min(1.0).sqrt()
+        let label_squared_norm = (1 + outcomes.moments_squared_norm()) as f64;
+        let columns_squared_norm = label_squared_norm * (1.0 - LABEL_SHARE) / LABEL_SHARE;
+        (columns_squared_norm / self.columns.len().max(1) as f64).min(1.0).sqrt()
     }
 }
 
-/// Writes the estimates from the statistics round into the parameters. `noise` is the standard deviation in each count.
+/// Writes the estimates from the statistics round into the parameters. `noise` is the standard deviation of the noise
+/// in each count.
 pub(super) fn store_estimates(
     (trees, shape): (&Trees, Shape),
     kind: Outcomes,
@@ -63,6 +64,8 @@ pub(super) fn store_estimates(
     let shares: Vec<f64> = totals.iter().map(|total| total / records).collect();
     let mut curvature = 1.0;
     if let Outcomes::Classes(_) = kind {
+        // A binary model's single intercept is the log-odds of class 1 against class 0. With one output per class, each
+        // intercept is the logarithm of its class's share.
         let reference = if shape.outputs() == 1 { totals[0] } else { records };
         let intercepts = parameters[shape.intercepts()].iter_mut().rev().zip(totals.iter().rev());
         intercepts.for_each(|(intercept, total)| *intercept = ln_ratio(*total, reference) as f32);
@@ -75,6 +78,7 @@ pub(super) fn store_estimates(
     let noise = noise / weight;
     let (mut rank_offset, mut marginal_offset) = (shape.ranks().start, shape.marginals().start);
     for (column, categories) in trees.columns.iter().enumerate() {
+        // A column with 0 categories is numeric.
         let length = if *categories == 0 {
             trees.numeric_column_counts()
         } else {

@@ -68,9 +68,10 @@ impl SumKind {
         if self.is_newton() { 7 } else { 5 }
     }
 
-    /// Returns the factor by which nodes multiply a residual to get its gradient. The residual is measured in standard
-    /// deviations for a numeric label, and is a difference in the number of events for a time-to-event label. The
-    /// loss's second derivative has the same factor. It is 1/4 for Newton steps, and otherwise 1 (`Target::bounded`).
+    /// Returns the factor by which the agencies multiply a residual to get its gradient. The residual is measured in
+    /// standard deviations for a numeric label, and is a difference in the number of events for a time-to-event label.
+    /// The loss's second derivative has the same factor. The factor is 1/4 for Newton steps, and otherwise 1
+    /// (`Target::bounded`).
     pub(super) fn unit_curvature(self) -> f32 {
         if self.is_newton() { 0.25 } else { 1.0 }
     }

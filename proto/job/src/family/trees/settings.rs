@@ -10,7 +10,8 @@ const MIN_HISTOGRAM_BINS: f64 = 6.0;
 /// Returns the default noise multiplier of the statistics round. If that round needs all three of its allowed attempts,
 /// it uses about a tenth of the job's privacy budget, or a thirtieth with method `random`. The budget is measured as
 /// the square of its Gaussian DP parameter. The three attempts cost `3 * mu^2 / variance_factor`, where
-/// `mu = epsilon / sqrt(2 ln(1 / delta))` underestimates that parameter (by about a fifth at epsilon 1 and delta 1e-6).
+/// `mu = epsilon / sqrt(2 ln(1 / delta))` underestimates the Gaussian DP parameter (by about a fifth at epsilon 1 and
+/// delta 1e-6).
 pub(crate) fn default_statistics_noise(privacy: &PrivacySpec, method: Method) -> f64 {
     let epsilon = privacy.epsilon.unwrap_or(1.0);
     let mu = epsilon / (2.0 * (1.0 / privacy.delta).ln()).sqrt();

@@ -10,7 +10,7 @@ use tributary_secagg::{Digest, Hasher};
 use super::{MAGIC, MAGIC_ADAM, MAGIC_SCAFFOLD, ModelState, group_sums};
 use crate::manifest::JobHash;
 
-/// Floats converted per chunk, few enough to stay in the cache.
+/// Floats converted per chunk, few enough to stay in the processor's cache.
 const CHUNK_FLOATS: usize = 64 * 1024;
 
 impl ModelState {
@@ -45,8 +45,8 @@ impl ModelState {
     /// Returns the model-sized vectors in encoding order: parameters, momentum, and the second moment or control
     /// variate if present.
     pub(crate) fn vectors_mut(&mut self) -> impl Iterator<Item = &mut Vec<f32>> {
-        let third = self.second_moment.as_mut().or(self.control.as_mut());
-        [&mut self.parameters, &mut self.momentum].into_iter().chain(third)
+        let second_moment_or_control = self.second_moment.as_mut().or(self.control.as_mut());
+        [&mut self.parameters, &mut self.momentum].into_iter().chain(second_moment_or_control)
     }
 
     /// Encodes the short values that follow the model-sized vectors: the normalisation, the clip factor, the fairness
@@ -71,10 +71,10 @@ impl ModelState {
     /// Returns the parameters, the momentum, the second moment or control variate, and the best evaluation's
     /// parameters. An absent vector is empty.
     fn long_values(&self) -> [&[f32]; 4] {
-        let third = self.second_moment.as_deref().or(self.control.as_deref());
+        let second_moment_or_control = self.second_moment.as_deref().or(self.control.as_deref());
         let best = self.evaluations.as_ref().and_then(|evaluations| evaluations.best.as_ref());
         let best = best.map(|best| best.parameters.as_slice());
-        [&self.parameters, &self.momentum, third.unwrap_or_default(), best.unwrap_or_default()]
+        [&self.parameters, &self.momentum, second_moment_or_control.unwrap_or_default(), best.unwrap_or_default()]
     }
 
     fn size(&self, header: &[u8], short: &[u8]) -> usize {

@@ -1,8 +1,9 @@
 //! Builds a query's answer from its sums over all agencies and the noise level of those sums.
 //!
-//! Small groups are merged because their statistics would be mostly noise; privacy does not depend on this. Intervals
-//! cover noise and rounding, not sampling error, so they refer to the queried records and not to a population. They are
-//! computed by simulating the known noise distribution, in the same way for every formula.
+//! Small groups are merged because their statistics would be mostly noise; the privacy guarantee does not depend on the
+//! merging. Intervals cover noise and rounding, not sampling error, so they refer to the queried records and not to a
+//! population. The intervals are computed by simulating the known noise distribution, in the same way for every
+//! formula.
 
 use std::cmp::Ordering;
 
@@ -161,7 +162,8 @@ fn suppression_threshold(noise: f64) -> f64 {
 }
 
 /// Bounds the likely maximum noise over n groups, in standard deviations: `sqrt(2 ln n)`, with `ln n` replaced by its
-/// upper bound `ln 2 * bit_length(n)`. A suppression threshold below this bound would show empty groups.
+/// upper bound `ln 2 * bit_length(n)`. A suppression threshold below this bound would show empty groups whose counts
+/// are pure noise.
 fn largest_noise(groups: usize) -> f64 {
     let bits = usize::BITS - groups.leading_zeros();
     (2.0 * std::f64::consts::LN_2 * f64::from(bits)).sqrt()
@@ -226,6 +228,7 @@ impl QuerySpec {
                         {
                             0.0
                         }
+                        // The array holds the powers of the product's columns, so `[0, 0]` counts the values.
                         Measure::Rows | Measure::Product(_, [0, 0]) => rows_per_band,
                         // A uniform value in `[-1, 1]` has a mean square of one third.
                         Measure::Product(_, [2, 0] | [0, 2]) => rows_per_band / 3.0,
@@ -305,9 +308,9 @@ impl<'a> AnswerRows<'a> {
         let mut shown = Vec::new();
         let labels = vec![Label::Others; self.spec.groups.len()];
         let mut others = Group { labels, sums: vec![0.0; self.layout.width], merged: 0 };
-        for (number, sums) in total.chunks_exact(self.layout.width).enumerate() {
+        for (group_index, sums) in total.chunks_exact(self.layout.width).enumerate() {
             let sums = sums.iter().map(|sum| *sum as f64 / self.accuracy.steps).collect();
-            let group = Group { labels: self.labels(number), sums, merged: 1 };
+            let group = Group { labels: self.labels(group_index), sums, merged: 1 };
             let rows = size.evaluate(&group.sums);
             let is_large_enough = rows > 0.0 && rows >= threshold;
             if self.spec.groups.is_empty()
@@ -335,13 +338,13 @@ impl<'a> AnswerRows<'a> {
             .ok_or_else(|| SpecError::new("tables", "the query has no row count"))
     }
 
-    /// Returns the labels of the group with index `number`, one per grouping key.
-    fn labels(&self, mut number: usize) -> Vec<Label> {
+    /// Returns the labels of the group with index `group_index`, one per grouping key.
+    fn labels(&self, mut group_index: usize) -> Vec<Label> {
         let keys = self.spec.groups.iter().zip(&self.layout.keys).rev();
         let mut labels: Vec<Label> = keys
             .map(|(key, cells)| {
-                let cell = number % cells;
-                number /= cells;
+                let cell = group_index % cells;
+                group_index /= cells;
                 key.label(cell, &self.spec.columns)
             })
             .collect();

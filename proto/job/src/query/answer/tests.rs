@@ -12,7 +12,8 @@ use crate::version::Version;
 const STEPS: f64 = 1024.0;
 
 /// Builds a total for the `by_port` query from each group's row count and sum of scaled x. The groups are EWR, JFK,
-/// LGA, unlisted ports and rows without a port.
+/// LGA, unlisted ports and rows without a port. Each group has three sums: its rows, its rows without x (always 0), and
+/// x scaled from `[0, 10]` to `[-1, 1]`.
 fn total(groups: [(f64, f64); 5]) -> Vec<i64> {
     let sums = groups.into_iter().flat_map(|(rows, x)| [rows, 0.0, x]);
     sums.map(|sum| (sum * STEPS) as i64).collect()
@@ -94,6 +95,8 @@ fn suppression_threshold_grows_with_the_number_of_groups() {
     let mut spec = by_port();
     let values = (0..1000).map(f64::from).collect();
     spec.groups = vec![Key::Numbers { column: "x".into(), values }];
+    // There are 1002 groups (including unlisted and missing values) with three sums each. Groups 1 and 2 get 35 and 40
+    // rows, on either side of the threshold of about 3.7 standard deviations (37 rows).
     let mut total = vec![0; 1002 * 3];
     (total[3], total[6]) = ((35.0 * STEPS) as i64, (40.0 * STEPS) as i64);
     assert_eq!(names(&spec.answer(&total, noisy(10.0)).unwrap()), ["Group(Number(2.0))", OTHERS]);
@@ -131,6 +134,7 @@ fn noise_dominated_value_is_suppressed() {
     let of_sum = root_of_excess(Formula::Sum { table: 0, column: "x".into() }, 2500.0);
     let product = Formula::Combined { left: of_rows, by: Operator::Times, right: of_sum };
     spec.answer = selection(vec![output("root", product)]);
+    // There are just over 500 rows with a mean x of 5, so the arguments of both square roots are barely positive.
     let total = [500 * 1024 + 1, 0, 0];
     let shown = |deviation| figure(&spec.answer(&total, noisy(deviation)).unwrap().rows[0][0]);
     assert!(shown(0.0).value.is_some());
@@ -150,6 +154,7 @@ fn quantile_interval_covers_its_whole_band() {
     let bands = Key::Bands { column, width: 1.0, first: 0, count: 10, times: 1.0 };
     spec.tables = vec![Tally { rows: true, bands: Some(bands), ..Tally::default() }];
     spec.answer = selection(vec![output("median", Formula::Quantile { table: 0, at: 0.5 })]);
+    // The total has ten bands and one cell for missing values.
     let mut total = vec![50 * 1024; 11];
     total[0] = 600 * 1024;
     let (low, high) = figure(&spec.answer(&total, noisy(5.0)).unwrap().rows[0][0]).within.unwrap();
@@ -207,8 +212,8 @@ fn total_of_the_wrong_length_is_rejected() {
 
 #[test]
 fn expected_margins_reflect_noise_and_rounding() {
-    let widths = spec().expected_margins(10_000.0, noisy(20.0)).unwrap();
-    let (count, mean) = (widths[0].unwrap(), widths[1].unwrap());
+    let margins = spec().expected_margins(10_000.0, noisy(20.0)).unwrap();
+    let (count, mean) = (margins[0].unwrap(), margins[1].unwrap());
     assert!((count - 1.96 * 20.0).abs() < 1.5, "{count}");
     // The mean's margin is the sum's margin times half the range of x, divided by the row count.
     assert!((mean / (5.0 * 1.96 * 20.0 / 10_000.0) - 1.0).abs() < 0.05, "{mean}");
@@ -217,6 +222,7 @@ fn expected_margins_reflect_noise_and_rounding() {
     // Coarse rounding also widens the interval.
     let coarse = Accuracy { steps: 1.0, deviation: 20.0 };
     let rounded = spec().expected_margins(1e6, coarse).unwrap()[1].unwrap();
+    // The noise variance is 20^2, and rounding adds a variance of at most 1/4 per row.
     let combined_deviation = (400.0_f64 + 1e6 / 4.0).sqrt();
     assert!((rounded / (5.0 * 1.96 * combined_deviation / 1e6) - 1.0).abs() < 0.05, "{rounded}");
 }

@@ -218,9 +218,9 @@ impl CompiledFormula<'_> {
             }
             Self::Correlation { n, x, y, product } => {
                 let n = positive(n.evaluate(sums))?;
-                let spread = (x.variance(sums, n) * y.variance(sums, n)).sqrt();
+                let deviation_product = (x.variance(sums, n) * y.variance(sums, n)).sqrt();
                 let covariance = sum_at(sums, *product) / n - x.mean(sums, n) * y.mean(sums, n);
-                Some((covariance / nonzero_variance(spread)?).clamp(-1.0, 1.0))
+                Some((covariance / nonzero_variance(deviation_product)?).clamp(-1.0, 1.0))
             }
             Self::Slope { n, x, y, product } => {
                 let n = positive(n.evaluate(sums))?;
@@ -230,16 +230,16 @@ impl CompiledFormula<'_> {
             Self::Weighted { n, x, weight, product, is_mean } => {
                 // Both columns were scaled to [-1, 1], so each is `middle + half * scaled`.
                 let n = positive(n.evaluate(sums))?;
-                let weights = weight.middle * n + weight.half * sum_at(sums, weight.sum);
+                let weight_sum = weight.middle * n + weight.half * sum_at(sums, weight.sum);
                 let scaled =
                     weight.middle * sum_at(sums, x.sum) + weight.half * sum_at(sums, *product);
                 if !is_mean {
-                    return Some(x.middle * weights + x.half * scaled);
+                    return Some(x.middle * weight_sum + x.half * scaled);
                 }
                 // If all weights are 0, their computed sum is a rounding error rather than exactly 0, so compare it
                 // with a tolerance.
-                let has_weight = weights > 1e-12 * weight.half * n;
-                has_weight.then(|| x.middle + x.half * (scaled / weights).clamp(-1.0, 1.0))
+                let has_weight = weight_sum > 1e-12 * weight.half * n;
+                has_weight.then(|| x.middle + x.half * (scaled / weight_sum).clamp(-1.0, 1.0))
             }
             Self::Quantile { counts, key, at, shift, bounds } => {
                 let cells = sums.get(counts.from..counts.from + counts.cells)?;
@@ -486,8 +486,8 @@ impl<'a> Sums<'a> {
         Some((self.present(columns)?, self.scaled_column(columns, columns.first()?, squares)?))
     }
 
-    /// Returns the row count, the sums of both columns, and the index of the sum of their products. The sum of squares
-    /// is required for `x`, and also for `y` if `squares` is set.
+    /// Returns the row count, the indices of both columns' sums, and the index of the sum of their products. The sum of
+    /// squares is required for `x`, and also for `y` if `squares` is set.
     fn bivariate(
         &self,
         x: &str,

@@ -39,10 +39,10 @@ pub struct ModelSelection {
     pub stopped: bool,
 }
 
-/// Minimum number of held-out persons at which an evaluation counts each person once. The person then contributes the
-/// mean of their records. The alternative, clipping the sum of their records, biases the measured accuracy by up to 2
-/// percentage points. Counting each person once avoids this bias but lowers the signal-to-noise ratio. Below this
-/// minimum, the added error from noise exceeds the bias.
+/// Minimum number of held-out persons at which an evaluation counts each person once. Counting a person once means that
+/// the person contributes the mean of their records. The alternative, clipping the sum of their records, biases the
+/// measured accuracy by up to 2 percentage points. Counting each person once avoids this bias but lowers the
+/// signal-to-noise ratio. Below this minimum, the added error from noise exceeds the bias.
 const MIN_PERSONS_TO_COUNT_ONCE: f64 = 5000.0;
 
 pub(super) struct Evaluation;
@@ -97,9 +97,9 @@ impl Plan {
         }
     }
 
-    /// Returns the number of rounds that contributed to the parameters that would be released after `completed` rounds:
-    /// up to their last training round, or all rounds for a query. `evaluations` are the certified fixed-point sums so
-    /// far.
+    /// Returns how many of the `completed` rounds contributed to the parameters that would now be released. The count
+    /// ends at the training round that produced those parameters; for a query, all rounds count. `evaluations` are the
+    /// certified fixed-point sums so far.
     #[must_use]
     pub fn contributing_rounds(&self, completed: u32, evaluations: &[Vec<i64>]) -> u32 {
         if self.schedule.queries > 0 {

@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
+/// Returns a schedule of `training` training rounds, with an evaluation after every `every` of them and at the end.
 fn schedule(statistics: bool, training: u32, every: Option<u32>) -> Schedule {
     let evaluations = every.map_or(1, |every| training.div_ceil(every));
     Schedule { statistics, training, every, evaluations, queries: 0, checks: 0 }
@@ -15,10 +16,11 @@ fn schedule_interleaves_training_and_evaluation() {
     let s = schedule(true, 10, Some(4));
     let all: Vec<_> = (0..s.rounds()).filter_map(|r| s.operation(r)).collect();
     assert_eq!(all, [S, T, T, T, T, E, T, T, T, T, E, T, T, E]);
+    // `trained_before(i)` counts the training rounds before evaluation `i`.
     assert_eq!((s.trained_before(0), s.trained_before(1), s.trained_before(2)), (4, 8, 10));
-    let end = schedule(false, 2, None);
+    let evaluated_at_end = schedule(false, 2, None);
     assert_eq!(
-        (0..4).map(|r| end.operation(r)).collect::<Vec<_>>(),
+        (0..4).map(|r| evaluated_at_end.operation(r)).collect::<Vec<_>>(),
         [Some(T), Some(T), Some(E), None]
     );
 }
@@ -37,11 +39,11 @@ fn one_evaluation_has_all_its_attempts_and_several_share_the_spare_ones() {
     // evaluations share those spare attempts, and always have at least one round's retries.
     assert_eq!(schedule(true, 10, None).evaluation_attempts(3, 0), 3);
     assert_eq!(schedule(true, 10, None).evaluation_attempts(3, 10), 3);
-    let five = schedule(true, 10, Some(2));
-    assert_eq!(five.evaluation_attempts(3, 4), 9);
-    assert_eq!(five.evaluation_attempts(3, 0), 7);
-    assert_eq!(five.evaluation_attempts(1, 40), 5);
-    assert_eq!(Schedule { evaluations: 0, ..five }.evaluation_attempts(3, 4), 0);
+    let five_evaluations = schedule(true, 10, Some(2));
+    assert_eq!(five_evaluations.evaluation_attempts(3, 4), 9);
+    assert_eq!(five_evaluations.evaluation_attempts(3, 0), 7);
+    assert_eq!(five_evaluations.evaluation_attempts(1, 40), 5);
+    assert_eq!(Schedule { evaluations: 0, ..five_evaluations }.evaluation_attempts(3, 4), 0);
 }
 
 proptest! {

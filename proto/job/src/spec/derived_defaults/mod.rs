@@ -39,7 +39,7 @@ pub(super) struct DefaultSettings {
 }
 
 impl DefaultSettings {
-    /// Valid placeholder values, for validating one section alone.
+    /// Valid placeholder values, for validating one section of a job file alone.
     pub const PLACEHOLDER: Self = Self {
         rounds: 1,
         learning_rate: 1.0,
@@ -70,7 +70,8 @@ pub struct OmittedSettings {
     before_thirteen: bool,
 }
 
-/// Always true, so that jobs with equal values are equal, whether those were explicit or defaults.
+/// The comparison is always true, so that jobs with equal settings are equal, whether the settings were explicit or
+/// defaults.
 impl PartialEq for OmittedSettings {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -249,7 +250,7 @@ impl JobSpec {
         self.open.noise.fill(self);
     }
 
-    /// Copies the open settings from the resolved job that was run.
+    /// Fills this job's open settings with the values from `resolved`, the version of this job that was run.
     pub fn take_open_from(&mut self, resolved: &Self) {
         let (training, privacy) = (&resolved.training, &resolved.privacy);
         let chosen = DefaultSettings {

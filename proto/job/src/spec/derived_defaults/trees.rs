@@ -12,7 +12,7 @@ const FISHER_INFORMATION_PER_RECORD: f64 = 0.2;
 /// Maximum rounds of greedy trees with early stopping.
 const MAX_GREEDY_ROUNDS: u32 = 400;
 
-/// The settings of trees that a job's file has left out.
+/// Each field is true if the job file omits the tree setting of that name.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct OpenTreeSettings {
     method: bool,
@@ -171,7 +171,7 @@ fn default_rounds(job: &JobSpec, method: Method, records: u64) -> u32 {
         Method::Greedy if selects_model(job) => MAX_GREEDY_ROUNDS,
         Method::Greedy => (1.5 * (records as f64).sqrt()).clamp(50.0, 400.0) as u32,
         _ if !job.privacy.mode.is_private() => 300,
-        // The product measures the job's signal-to-noise ratio; `mu` is its Gaussian privacy parameter.
+        // The product measures the job's signal-to-noise ratio; `mu` is the job's Gaussian DP parameter.
         _ if mu(job) * information >= 2000.0 => 200,
         _ => 100,
     }

@@ -5,7 +5,8 @@ use crate::spec::data::{DataSpec, NO_LABEL};
 use crate::spec::{ModelSpec, SpecError};
 
 impl DataSpec {
-    /// Checks that a job without a label has a model that needs none.
+    /// Checks that a job on an unlabelled table has a model that predicts features instead of a label, such as an
+    /// autoencoder.
     pub(crate) fn check_label_for(&self, model: &ModelSpec) -> Result<(), SpecError> {
         if !self.targets_are_features() || model.family().targets_are_features() {
             return Ok(());

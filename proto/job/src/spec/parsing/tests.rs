@@ -7,7 +7,7 @@ fn error_lines(text: &str) -> Vec<String> {
     let error = JobSpec::from_toml(text).unwrap_err().to_string();
     let text = error.strip_prefix("job specification: ").unwrap();
     match text.split_once('\n') {
-        Some((_, each)) => each.lines().map(|line| line.trim().to_owned()).collect(),
+        Some((_, listed_errors)) => listed_errors.lines().map(|line| line.trim().to_owned()).collect(),
         None => vec![text.to_owned()],
     }
 }
@@ -70,6 +70,7 @@ fn manifest_validation_reports_only_the_first_error() {
     let mut manifest = crate::plan::tests::manifest(JOB);
     manifest.spec.training.rounds = 0;
     manifest.spec.privacy.delta = 1.0;
+    // Validating the job specification alone finds both errors; `others` holds those after the first.
     assert_eq!(manifest.spec.validate().unwrap_err().others.len(), 1);
     let text = manifest.validate().unwrap_err().to_string();
     assert_eq!(text, "job specification: training.rounds: must be between 1 and 100,000");

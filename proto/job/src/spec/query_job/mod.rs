@@ -106,8 +106,8 @@ impl JobSpec {
         name(query, &self.dataset, &self.agencies, (self.study.as_ref(), self.project.as_ref()))
     }
 
-    /// Whether the job has the name of a different query. That matters because repeated queries look up stored answers
-    /// by name.
+    /// Whether the job's name has the form of a query's name, but is not the name derived from this job. Such a name is
+    /// unsafe because repeated queries look up stored answers by name.
     #[must_use]
     pub fn has_name_of_another_query(&self) -> bool {
         let hash = self.name.strip_prefix(PREFIX).unwrap_or_default();

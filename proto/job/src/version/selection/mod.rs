@@ -1,5 +1,6 @@
 //! Chooses a job's manifest version from its features, its agencies' software and the agencies' declared record counts
 //! (`declared`). A round has *headroom* if no count that an agency contributes can be so large that encoding clamps it.
+//! `is_continuation` is whether the job starts from an earlier job's model.
 
 use crate::operation::Operation;
 use crate::plan::{MAX_RECORDS_PER_NODE, Plan};

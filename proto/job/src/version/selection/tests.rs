@@ -1,5 +1,6 @@
 //! Tests that counts are never clamped from manifest version 9 on, and that clamping under earlier versions is
-//! reported.
+//! reported. A plan has *headroom* if its per-coordinate clamp exceeds every count that an agency is expected to send.
+//! `Version::FRESH` is version 3, `NEWEST_WITH_GROUPS` is 8, and `WITH_HEADROOM` is 9.
 
 use proptest::prelude::*;
 
@@ -102,14 +103,14 @@ fn headroom_is_required_if_clamping_would_corrupt_model_or_verdict() {
         spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
         Version::needs_headroom(&spec, &[records; 100], is_continuation)
     };
-    let unscaled = |text: &str| text.replace("max = 10.0 }", "max = 10.0, scaling = \"unit\" }");
-    let fair = unscaled(&crate::fairness::tests::text(""));
-    for text in [JOB, fair.as_str()] {
+    let without_statistics_round = |text: &str| text.replace("max = 10.0 }", "max = 10.0, scaling = \"unit\" }");
+    let fairness_job = without_statistics_round(&crate::fairness::tests::text(""));
+    for text in [JOB, fairness_job.as_str()] {
         assert_eq!([100_000, 1_000_000].map(|records| needs(text, records, false)), [false, true]);
     }
     let evaluated = format!("{JOB}\n[evaluation]\n");
     assert!(needs(&evaluated, 1_000_000, false) && !needs(&evaluated, 1_000_000, true));
-    assert!(!needs(&unscaled(&evaluated), 1_000_000, false));
+    assert!(!needs(&without_statistics_round(&evaluated), 1_000_000, false));
 }
 
 #[test]
@@ -148,10 +149,10 @@ proptest! {
             let planned = plan.for_operation(kind).unwrap();
             let mean = share * planned.sampling_rate() * records as f64;
             // A person's records are sampled together, and contribute at most the clip norm.
-            let each = if persons { planned.clip_norm() } else { 1.0 };
-            let most = (mean + 6.0 * (each * mean).sqrt()).min(records as f64);
-            let room = planned.clamp() as f64 / planned.scale();
-            prop_assert!(room >= most, "{kind:?}: the clamp {room} is below the largest total {most}");
+            let max_per_unit = if persons { planned.clip_norm() } else { 1.0 };
+            let largest_total = (mean + 6.0 * (max_per_unit * mean).sqrt()).min(records as f64);
+            let clamp = planned.clamp() as f64 / planned.scale();
+            prop_assert!(clamp >= largest_total, "{kind:?}: the clamp {clamp} is below the total {largest_total}");
             prop_assert_eq!(warning(planned, agencies, true), None);
         }
     }
@@ -161,15 +162,15 @@ proptest! {
 fn version_12_queries_are_limited_only_by_lane_capacity() {
     let agencies = ["a", "b", "c"].map(str::to_owned);
     let spec = JobSpec::from_query(crate::query::tests::spec(), "d", &agencies, 1e-6).unwrap();
-    let derive = |rows: u64, known: u32| {
-        let version = Version::known_for(&spec, &[5, rows, 5], false, known);
+    let chosen_version = |rows: u64, newest_supported: u32| {
+        let version = Version::known_for(&spec, &[5, rows, 5], false, newest_supported);
         Plan::derive(&spec, &[5, rows, 5], version, false, [0; 32]).map(|_| version.number())
     };
-    assert_eq!(derive(MAX_RECORDS_PER_NODE, 12).unwrap(), 10);
-    assert_eq!(derive(100_000_000, 12).unwrap(), 12);
-    assert!(derive(100_000_000, 11).unwrap_err().to_string().contains("b declares"));
+    assert_eq!(chosen_version(MAX_RECORDS_PER_NODE, 12).unwrap(), 10);
+    assert_eq!(chosen_version(100_000_000, 12).unwrap(), 12);
+    assert!(chosen_version(100_000_000, 11).unwrap_err().to_string().contains("b declares"));
     for too_many in [1 << 30, u64::MAX] {
-        assert!(derive(too_many, 12).is_err(), "{too_many}");
+        assert!(chosen_version(too_many, 12).is_err(), "{too_many}");
     }
     let training_job = job(PrivacyMode::Record, 3);
     assert!(Plan::expected(&training_job, &[100_000_000; 3], false).is_err());
@@ -187,6 +188,7 @@ fn fine_tuning_job_of_an_older_client_stays_below_version_13() {
         ..text
     });
     assert_eq!(Version::newest_for(&spec, &[1000; 5], false), Version::THIRTEEN);
+    // A job from an older client has the retry and dropout settings of version 12.
     spec.secure_aggregation.keep_attempts_of_version_12();
     assert!(Version::newest_for(&spec, &[1000; 5], false) < Version::THIRTEEN);
 }

@@ -86,7 +86,8 @@ impl Fairness {
         self.passes() || self.waiver.is_some()
     }
 
-    /// Copies the waiver and the number of earlier jobs from `stated`, because they cannot be recomputed from the sums.
+    /// Copies the waiver and the number of earlier jobs from `stated`, because these two fields cannot be recomputed
+    /// from the sums.
     pub(super) fn with_stated(self, stated: Self) -> Self {
         Self { waiver: stated.waiver, earlier: stated.earlier, ..self }
     }

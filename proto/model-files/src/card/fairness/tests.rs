@@ -48,6 +48,7 @@ fn final_state(job: &Job, true_positive_rate: [f64; 2], records: f64) -> ModelSt
             }
         }
         let sum: Vec<i64> = sum.iter().map(|value| (value * planned.scale()) as i64).collect();
+        // All five agencies are survivors of the round.
         state = job.apply(&state, &sum, 5).unwrap();
     }
     state
@@ -97,6 +98,7 @@ fn card_shows_verdict_metrics_and_waiver_only_for_fairness_jobs() {
     let job = job();
     let state = final_state(&job, [0.5, 0.8], 10_000.0);
     let card = ModelCard::from_state(&job, &state, []).unwrap();
+    // `comparisons` is the number of differentially private releases that are reserved for fairness rounds.
     assert_eq!(card.privacy.comparisons, 3);
     let page = card.to_string();
     for part in [
@@ -121,8 +123,8 @@ fn card_shows_verdict_metrics_and_waiver_only_for_fairness_jobs() {
     assert!(page.contains("A &lt;pilot> without decisions"), "{page}");
     assert_eq!(serde_json::from_str::<ModelCard>(&card.to_json().unwrap()).unwrap(), card);
 
-    let plain = Job::new(manifest(JOB)).unwrap();
-    let card = ModelCard::from_state(&plain, &plain.initial_state(), []).unwrap();
+    let job_without_fairness = Job::new(manifest(JOB)).unwrap();
+    let card = ModelCard::from_state(&job_without_fairness, &job_without_fairness.initial_state(), []).unwrap();
     let card =
         card.with_stated_fairness(Some(Fairness { waiver: Some(waiver()), ..Fairness::default() }));
     let json = card.to_json().unwrap();
@@ -177,6 +179,7 @@ fn attribution_shows_effect_sizes_or_only_ranks() {
     ] {
         assert!(with_sizes.contains(part), "{part}: {with_sizes}");
     }
+    // An agency's row now shows its rank instead of its effect, followed by its share of positive labels.
     let ranked = render(true);
     assert!(ranked.contains("ks 2 38.0") && !ranked.contains("-0.010"), "{ranked}");
     assert!(ranked.contains("a ranking but no effect sizes"), "{ranked}");

@@ -40,7 +40,8 @@ fn card(agency: &str, terms: &str, marking: &str) -> String {
     DatasetCard::from_toml(&text, facts).unwrap().to_canonical().unwrap()
 }
 
-/// Builds an agency's signed source statement, valid from the given round.
+/// Builds the signed source statement of the agency at roster index `agency`. It names the dataset version `version`,
+/// and is valid from round `from_round`.
 fn signed_source(
     job: &Job,
     agency: usize,
@@ -164,6 +165,7 @@ fn continued_model_inherits_its_predecessors_lineage() {
         Lineage::from_rounds(&next, 1, &rounds, &[], &no_withdrawals, Some(earlier.clone()))
             .unwrap();
     assert_eq!(lineage.terms.permissions, ["HMB"]);
+    // Each of the two jobs used the datasets of four agencies.
     assert_eq!((lineage.jobs().count(), lineage.datasets_in_model().count()), (2, 8));
     let missing = Lineage::from_rounds(&next, 1, &rounds, &[], &no_withdrawals, None)
         .unwrap_err()
@@ -192,6 +194,7 @@ fn legacy_nested_lineages_are_read_in_order() {
     let lineage: Lineage = read(&golden(), LINEAGE);
     let nested = |jobs: u32| {
         let mut chain = Value::Null;
+        // Each job gets a distinct round count, by which the assertion below identifies it.
         for rounds in 0..jobs {
             let entry = Lineage { rounds, earlier: Vec::new(), ..lineage.clone() };
             let mut entry = serde_json::to_value(entry).unwrap();

@@ -168,7 +168,7 @@ impl CertificateAuthority {
         now: SystemTime,
     ) -> Result<String, CaError> {
         let der = CertificateSigningRequestDer::from(request_der);
-        // Checks the self-signature.
+        // Parsing also verifies the request's self-signature.
         let request = CertificateSigningRequestParams::from_der(&der)
             .map_err(|e| CaError::Request(e.to_string()))?;
         if PublicKeyData::algorithm(&request.public_key) != &PKCS_ECDSA_P256_SHA256 {

@@ -19,6 +19,7 @@ fn north() -> AgencyName {
     AgencyName::new("north").unwrap()
 }
 
+/// Passes the first certificate in `pem`, which may also be a CA's certificate, to `inspect`.
 fn with_leaf<T>(pem: &str, inspect: impl FnOnce(&X509Certificate<'_>) -> T) -> T {
     let der = certificate::leaf_from_pem(pem).unwrap();
     inspect(&certificate::parse(&der).unwrap())

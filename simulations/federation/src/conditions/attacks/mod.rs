@@ -20,7 +20,7 @@ const MAX_LISTED_NAMES: usize = 10;
 /// An attack and the agencies that perform it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Attack {
-    /// The kind.
+    /// The kind of attack and its parameters.
     pub kind: AttackKind,
     /// The attackers' roster indices, in ascending order.
     pub agencies: Vec<usize>,
@@ -83,14 +83,14 @@ impl Attack {
     /// If more noise shares would be missing than the job tolerates.
     pub fn check(&self, job: &JobSpec, max_colluders: impl Fn() -> usize) -> Result<(), String> {
         let (mode, roster_size) = (job.privacy.mode, job.agencies.len());
-        let missing = self.agencies.iter().filter(|agency| **agency < roster_size).count();
-        let max_missing = match mode {
+        let attacker_count = self.agencies.iter().filter(|agency| **agency < roster_size).count();
+        let max_free_riders = match mode {
             PrivacyMode::None | PrivacyMode::RecordLocal => return Ok(()),
             _ if !matches!(self.kind, AttackKind::FreeRider { .. }) => return Ok(()),
             PrivacyMode::Central => 0,
             _ => max_colluders(),
         };
-        if missing <= max_missing {
+        if attacker_count <= max_free_riders {
             return Ok(());
         }
         let remedy = if mode == PrivacyMode::Central {
@@ -99,7 +99,7 @@ impl Attack {
             "use fewer free riders, or raise `corrupt_fraction` under [secure_aggregation] of the job"
         };
         Err(format!(
-            "attacks: {missing} free riders add no noise, and mode {:?} tolerates at most {max_missing} of them: \
+            "attacks: {attacker_count} free riders add no noise, and mode {:?} tolerates at most {max_free_riders} of them: \
              {remedy}",
             mode.name()
         ))

@@ -66,12 +66,14 @@ impl Attack {
                 rewrite_table(path, label, &[], |class| match pair {
                     Some((from, to)) if *from == class => Change::Label(*to),
                     Some(_) => Change::None,
+                    // Without a pair of classes, the first class is swapped with the last, the second with the second
+                    // last, and so on.
                     None => Change::Label(class_count.saturating_sub(1 + class)),
                 })
             }
-            AttackKind::Backdoor { trigger, target, poisoned } => {
+            AttackKind::Backdoor { trigger, target, poisoned: poisoned_fraction } => {
                 rewrite_table(path, label, trigger, |_| {
-                    if uniform(rng) < *poisoned { Change::Trigger(*target) } else { Change::None }
+                    if uniform(rng) < *poisoned_fraction { Change::Trigger(*target) } else { Change::None }
                 })
             }
             _ => rewrite_table(path, label, &[], |_| Change::None),

@@ -79,6 +79,7 @@ fn backdoor_poisons_records_and_writes_a_triggered_test_table() {
     let half = text.replace("1.0", "0.5").replace("agencies = [\"east\"]", "share = 1.0");
     let (tables, _) = tables_after(dir.path(), &[&half]);
     let changed = tables.iter().flat_map(|table| table.lines()).filter(|l| l.starts_with("4,"));
+    // About half of the five agencies' 20 rows are poisoned.
     assert!((4..=16).contains(&changed.count()));
     // A later run without attacks leaves no backdoor table.
     assert_eq!(tables_after(dir.path(), &[]).1, None);
@@ -133,6 +134,7 @@ fn a_free_rider_sends_zeros_or_noise_with_the_honest_vectors_norm() {
     assert_eq!(from_zero_vector, [0; 3]);
 }
 
+/// `share` is the fraction of the agencies that attack.
 #[test]
 fn equal_shares_select_the_same_attackers() {
     let attackers = |kind: &str, share| {
@@ -159,6 +161,8 @@ fn zero_share_selects_no_attackers() {
 fn free_riders_count_towards_the_corruption_threshold() {
     let riders = attack("kind = \"free-rider\"\nshare = 0.4").unwrap();
     let mut job = job();
+    // The closure returns the number of colluding agencies that the job tolerates. Two of the five agencies are free
+    // riders.
     assert_eq!(riders.check(&job, || 0), Ok(()));
     job.privacy.mode = PrivacyMode::Record;
     assert_eq!(riders.check(&job, || 2), Ok(()));

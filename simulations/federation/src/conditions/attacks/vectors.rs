@@ -8,10 +8,10 @@ use crate::draws::{gaussian, stream};
 
 impl Attack {
     /// Applies the attack to an agency's vector. Returns `false` if the agency is not an attacker, or the attack
-    /// poisons records instead of vectors. `agencies` is the roster's size, and `agency` is an index into the roster.
+    /// poisons records instead of vectors. `roster_size` is the roster's size, and `agency` is an index into the roster.
     pub(crate) fn poison_vector(
         &self,
-        (agencies, agency): (usize, usize),
+        (roster_size, agency): (usize, usize),
         round: u32,
         seed: u64,
         vector: &mut [i64],
@@ -26,8 +26,8 @@ impl Attack {
         match &self.kind {
             AttackKind::FlipLabels { .. } | AttackKind::Backdoor { .. } => return false,
             AttackKind::Scale { factor } => {
-                let attackers = self.agencies.partition_point(|attacker| *attacker < agencies);
-                multiply(factor.unwrap_or(agencies as f64 / attackers.max(1) as f64));
+                let attackers = self.agencies.partition_point(|attacker| *attacker < roster_size);
+                multiply(factor.unwrap_or(roster_size as f64 / attackers.max(1) as f64));
             }
             AttackKind::FlipSigns { factor } => multiply(-factor),
             AttackKind::FreeRider { noise } => {

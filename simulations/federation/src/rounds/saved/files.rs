@@ -12,7 +12,7 @@ use super::RunSnapshot;
 use super::client_state::{self, ClientStates};
 use crate::error::SimulationError;
 
-/// File with the hash of the run's inputs. The process that writes the folder's other files holds a lock on this one.
+/// File with the hash of the run's inputs. The process that writes the folder's other files holds a lock on this file.
 pub const KEY_FILE: &str = "key";
 /// The job log, in the format of the evidence.
 const JOB_LOG_FILE: &str = "rounds.jsonl";
@@ -38,8 +38,9 @@ pub struct RestoredRun {
 pub struct Lengths {
     pub lines: usize,
     rounds: usize,
-    /// Length of the job log file in bytes. `sums` is the length of the sums file.
+    /// Length of the job log file in bytes.
     record: u64,
+    /// Length of the sums file in bytes.
     sums: u64,
 }
 

@@ -145,7 +145,7 @@ impl SavedRounds {
     }
 
     /// Returns whether to save now. After the last round the cost of saving is ignored, because the evaluation that
-    /// follows may take longer than training, and interrupting it should lose no rounds.
+    /// follows may take longer than training, and an interruption during that evaluation should lose no rounds.
     pub(super) fn is_due(&self, is_last_round: bool) -> bool {
         let elapsed = self.last_save.map(|last| last.elapsed()).unwrap_or_default();
         let (min_interval, work_to_save_ratio) = self.save_thresholds;
@@ -166,6 +166,7 @@ impl SavedRounds {
         if self.lock.is_none() {
             self.lock = files::try_lock_folder(&folder)?;
         }
+        // If another process holds the folder's lock, disable saving for this run.
         let Some(lock) = &mut self.lock else {
             self.folder = None;
             return Ok(());

@@ -74,12 +74,12 @@ fn assert_resumes_after_every_round(
     let mut on_round = |round| copy(&at("rounds"), &at(&format!("after-{round}")));
     let (uninterrupted, message) = run(scenario, folder.path(), &at("rounds"), &mut on_round);
     assert_eq!(message, None);
-    let after = |round: &u32| {
-        let mut trained = 0;
-        let to = at(&format!("after-{round}"));
-        let (evidence, message) = run(scenario, folder.path(), &to, &mut |_| trained += 1);
-        // A round is not yet saved when its progress is reported.
-        assert_eq!(trained, uninterrupted.sums.len() as u32 - round, "after {round}");
+    let resume_after = |round: &u32| {
+        let mut executed_rounds = 0;
+        let save_dir = at(&format!("after-{round}"));
+        let (evidence, message) = run(scenario, folder.path(), &save_dir, &mut |_| executed_rounds += 1);
+        // `on_round` copied the files before round `round` was saved, so the resumed run repeats that round.
+        assert_eq!(executed_rounds, uninterrupted.sums.len() as u32 - round, "after {round}");
         assert!(
             evidence == uninterrupted,
             "the evidence differs when resuming after round {round}"
@@ -87,7 +87,7 @@ fn assert_resumes_after_every_round(
         message.unwrap_or_default()
     };
     let message =
-        (0..uninterrupted.sums.len() as u32).collect::<Vec<_>>().iter().map(after).collect();
+        (0..uninterrupted.sums.len() as u32).collect::<Vec<_>>().iter().map(resume_after).collect();
     (uninterrupted, message)
 }
 
@@ -153,10 +153,10 @@ fn changed_scenario_restarts_with_a_message() {
     let saved = folder.path().join("rounds");
     run(&scenario, folder.path(), &saved, &mut |_| {});
     scenario.seed += 1;
-    let mut trained = 0;
-    let (_, message) = run(&scenario, folder.path(), &saved, &mut |_| trained += 1);
+    let mut executed_rounds = 0;
+    let (_, message) = run(&scenario, folder.path(), &saved, &mut |_| executed_rounds += 1);
     assert!(message.unwrap().ends_with("this run starts from the beginning"));
-    assert_eq!(trained, 7);
+    assert_eq!(executed_rounds, 7);
     // Changing one cell of a table also forces a restart.
     let table = folder.path().join("data/isle/train.csv");
     let text = fs::read_to_string(&table).unwrap();

@@ -21,8 +21,9 @@ pub struct Agency {
     /// The operation and survivor count for which the presampled noise is calibrated, and the index of the draw that
     /// seeded this noise.
     noise_pool: Option<((Operation, u16), u64)>,
-    /// The survivor count for which to presample noise: that of the last attempt whose plan set `fallback_survivors`,
-    /// or `u16::MAX` (the whole cohort) if there was no such attempt since the start or the last crash.
+    /// The survivor count for which to presample noise: that of the last attempt whose noise depended on that count
+    /// (its plan set `fallback_survivors`), or `u16::MAX` (the whole cohort) if there was no such attempt since the
+    /// start or the last crash.
     last_survivors: u16,
     /// Whether the node is running: false from a crash until the restart.
     up: bool,

@@ -88,6 +88,8 @@ impl Workers {
             let work = |(worker, share): (&mut Worker, Vec<&Task>)| {
                 share.into_iter().map(|task| compute(worker, task)).collect::<Vec<_>>()
             };
+            // A share is one worker's list of tasks. Estimate the number of completed tasks from the number of
+            // completed shares.
             let progress = |shares: usize| on_progress(shares * tasks.len() / active_workers);
             let threads = NonZeroUsize::new(active_workers).unwrap_or(NonZeroUsize::MIN);
             let results = parallel::map(threads, workers.iter_mut().zip(shares), work, progress);

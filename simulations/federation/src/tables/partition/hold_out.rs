@@ -22,8 +22,8 @@ pub(crate) fn hold_out(
     let Some(first) = tables.first() else { return Ok(to) };
     let names = TextTable::open(first)?.names().to_vec();
     let columns: Vec<&str> = names.iter().map(String::as_str).collect();
-    let trains = job.agencies.iter().map(|agency| to.train(agency));
-    let mut writer = TableWriter::new(trains.chain([to.test()]).collect(), &names)?;
+    let train_paths = job.agencies.iter().map(|agency| to.train(agency));
+    let mut writer = TableWriter::new(train_paths.chain([to.test()]).collect(), &names)?;
     let mut rng = stream(0, "hold out", &[]);
     let mut held_out_by_person: HashMap<Vec<u8>, bool> = HashMap::new();
     let mut scratch = Vec::new();

@@ -1,6 +1,6 @@
 //! The partition key of each row, and the grouping of rows by person.
 //!
-//! Each distinct key text is stored once and numbered. A row stores only the number of its key.
+//! Each distinct key text is stored once and numbered. A row stores only the index of its key.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -55,7 +55,7 @@ impl Rows {
         self.key_by_text.len()
     }
 
-    /// Returns the number of a row's partition key.
+    /// Returns the index of a row's partition key.
     pub(super) fn key(&self, row: u32) -> usize {
         self.key_by_row.get(row as usize).map_or(0, |key| *key as usize)
     }

@@ -25,7 +25,7 @@ fn iid_partition(table: PathBuf, test: TestRecords) -> Partition {
     Partition { table, format, test, by: PartitionRule::Iid, keep_together: None, seed: 1 }
 }
 
-/// The rows of each agency and the held-out ones, each split into its cells.
+/// The training rows of each agency, and the held-out rows. A row is a list of cells.
 type Partitioned = (Vec<Vec<Vec<String>>>, Vec<Vec<String>>);
 
 fn partitioned(rows: usize, agencies: usize, by: PartitionRule) -> Result<Partitioned, String> {
@@ -242,6 +242,7 @@ fn quantity_skew_leaves_no_agency_empty() {
         assert_eq!(sizes.iter().sum::<usize>(), 1600);
         (sizes.iter().copied().min().unwrap(), sizes.iter().copied().max().unwrap())
     };
+    // An even split would give each agency 40 rows.
     let ((smallest, largest), (_, largest_without_skew)) = (size_range(0.1), size_range(1e5));
     assert!(
         smallest >= 1 && largest > 160 && largest_without_skew < 45,
@@ -273,6 +274,7 @@ fn separate_test_table_leaves_all_rows_for_training() {
         partition.write(&job(3), DataDir::new(dir.path().join("data")), &mut |_| ()).unwrap();
     assert_eq!(std::fs::read_to_string(data.test()).unwrap(), "y,id\n1,\"5,5\"\n");
     let lines = |agency| std::fs::read_to_string(data.train(agency)).unwrap().lines().count();
+    // Each file has a header and ten of the 30 rows.
     assert_eq!(["a0", "a1", "a2"].map(lines), [11; 3]);
 }
 

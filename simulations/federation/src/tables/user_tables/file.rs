@@ -26,6 +26,7 @@ impl NumberColumns {
     pub fn from_spec(spec: &DataSpec) -> Self {
         let is_number = |feature: &&FeatureSpec| !matches!(feature, FeatureSpec::Category { .. });
         let features = spec.features.iter().filter(is_number).flat_map(FeatureSpec::columns);
+        // A fairness group column is numeric if its groups are defined by bin edges.
         let groups = spec.groups.iter().filter(|group| !group.edges.is_empty());
         let others = groups.map(|group| &group.column).chain(spec.label.numeric_columns());
         let all = features.chain(others.map(|column| Cow::Borrowed(column.as_str())));
@@ -108,7 +109,7 @@ impl TableFile {
         self.is_plain
     }
 
-    /// Returns the names of the derived columns.
+    /// Returns the names of the derived columns, which are the columns that the mapping defines.
     pub fn derived_columns(&self) -> impl Iterator<Item = &str> {
         self.mapping.columns()
     }

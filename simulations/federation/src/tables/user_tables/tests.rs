@@ -71,8 +71,8 @@ fn folder(root: &Path, extension: &str, content: &[u8], settings: &str) -> UserT
     UserTables::new(root.to_owned(), format)
 }
 
-/// Returns an agency's table after any conversion, or the error. The text is empty if the table was used in place and
-/// is not UTF-8.
+/// Returns the table of `isle`, one of the job's agencies, after any conversion, or the error. `settings` is the
+/// scenario's `[tables]` section. The text is empty if the table was used in place and is not UTF-8.
 fn read(extension: &str, content: &[u8], settings: &str) -> Result<String, String> {
     let (dir, job) = (tempfile::tempdir().unwrap(), job());
     let user_tables = folder(&dir.path().join("own"), extension, content, settings);
@@ -206,6 +206,7 @@ fn derived_column_may_differ_from_another_only_in_case() {
     let cells = [",zahl\n", ",25\n", ",14\n", ",1\n"];
     let expected: String =
         table.lines().zip(cells).map(|(line, cell)| line.to_owned() + cell).collect();
+    // An entry for `Zahl` declares that the file's column is distinct from the derived column `zahl`.
     let both = format!("{derived}columns.Zahl = {{}}\n");
     assert_eq!(read("csv", table.as_bytes(), &both), Ok(expected));
 }
@@ -246,6 +247,7 @@ fn title_lines_are_skipped_and_a_later_header_is_reported() {
             assert_eq!(read("csv", table.as_bytes(), settings).as_deref(), Ok(PLAIN), "{table}");
         }
     }
+    // A line of column-group headings has as many cells as the real header, so it is mistaken for the header.
     let grouped = format!("Maße,Ort,,Verlauf,\n{PLAIN}");
     let problem = read("csv", grouped.as_bytes(), "").unwrap_err();
     assert!(problem.contains("but line 2 has one: if that is the header"), "{problem}");

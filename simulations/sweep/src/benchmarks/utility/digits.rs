@@ -1,5 +1,5 @@
 //! Handwritten digits by writer: the MNIST test set with the writer IDs from QMNIST (Yadav and Bottou 2019, "Cold Case:
-//! The Lost MNIST Digits"), partitioned among ten agencies. Every fifth digit of a writer is held out.
+//! The Lost MNIST Digits"), partitioned among ten agencies. Every fifth image of a writer is held out.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -70,6 +70,7 @@ fn assign_writers(writers: &[(u32, u32)]) -> BTreeMap<u32, usize> {
     writers.iter().for_each(|(_, writer)| *counts.entry(*writer).or_default() += 1);
     let mut preceding_images = 0;
     let assignments = counts.into_iter().map(|(writer, count)| {
+        // The midpoint of the writer's range of images selects the agency. It is doubled to keep it an integer.
         let doubled_midpoint = 2 * preceding_images + count;
         preceding_images += count;
         (writer, (doubled_midpoint * AGENCIES / (2 * writers.len())).min(AGENCIES - 1))

@@ -27,10 +27,10 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
     for (number, line) in read_text(&path)?.lines().enumerate().skip(1) {
         let split_error = |what| line_error(&path, number, what);
         let fields: Vec<&str> = line.split(',').collect();
-        let [center, line_index, set @ ("train" | "test")] = fields[..] else {
+        let [hospital_name, line_index, set @ ("train" | "test")] = fields[..] else {
             return Err(split_error("needs a hospital, a line number, and train or test"));
         };
-        let silo = HOSPITALS.iter().position(|hospital| *hospital == center);
+        let silo = HOSPITALS.iter().position(|hospital| *hospital == hospital_name);
         let silo = silo.ok_or_else(|| split_error("names none of the four hospitals"))?;
         let line_index: usize =
             line_index.parse().map_err(|_| split_error("has no line number"))?;
@@ -44,6 +44,7 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
                 "needs 14 columns, with no missing value in the first ten or the last",
             )
         })?;
+        // The second argument is the group within which validation rows are counted. Each hospital is one group.
         tables.push(silo, silo as u32, set == "test", &row);
     }
     Ok(tables)

@@ -170,7 +170,7 @@ pub fn tables(
     read.map_or(Ok(DataDir::new(raw)), |read| read(raw, validation)?.write(root))
 }
 
-/// Runs the benchmark. Returns the table of results, and the targets that could be evaluated.
+/// Runs the benchmark. Returns the table of results, and the accuracy targets that could be evaluated.
 ///
 /// # Errors
 /// If raw files are missing or damaged, or if a run of a sweep fails.

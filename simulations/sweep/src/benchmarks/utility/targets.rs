@@ -24,7 +24,8 @@ impl Target {
 }
 
 /// The contents of `targets.toml`. A rule requires `mean(of) >= mean(above) + margin`, or `mean(of) >= margin` without
-/// `above`. Here `mean(name)` is the mean of the metric `figure` for the run with that name.
+/// `above`. Here `mean(name)` is the mean of the metric `figure` over all runs in the result row that contains the run
+/// with that name.
 #[derive(Debug, Deserialize)]
 struct Rules {
     targets: Vec<Rule>,

@@ -15,7 +15,7 @@ const EXPANSION_ALLOWANCE: u64 = 32 * MIB;
 /// Maximum size of an unpacked workbook. It allows about 50 columns at Excel's limit of 1,048,576 rows.
 const MAX_WORKBOOK_BYTES: u64 = 2048 * MIB;
 
-/// Largest shared-string table of a workbook. It has each distinct text once, and is held in memory.
+/// Largest shared-string table of a workbook. That table stores each distinct text once, and is held in memory.
 const MAX_SHARED_STRINGS_BYTES: u64 = 256 * MIB;
 
 /// Maximum size of each other workbook part that is held in memory: styles, the list of sheets, relationships.

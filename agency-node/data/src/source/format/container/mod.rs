@@ -101,7 +101,7 @@ fn decompression_error(file_kind: &str, error: io::Error) -> io::Error {
 }
 
 /// The content of a gzip file. gzip declares no reliable size, so the limits against decompression bombs are checked
-/// while it is read.
+/// while the file is read.
 struct Gunzip {
     /// `Take` counts the compressed bytes down from `u64::MAX`.
     decoder: MultiGzDecoder<BufReader<io::Take<File>>>,

@@ -81,8 +81,8 @@ impl Evidence {
         self.quotes_all && self.unquoted.0 == 0
     }
 
-    /// Returns the rule that loses the fewest rows, and its losses. A rule under which no row affects how others are
-    /// read is preferred as long as it loses at most one row in `ROWS_PER_TOLERATED_LOSS`.
+    /// Returns the rule that loses the fewest rows, and its losses. A *safe* rule, under which no row affects how
+    /// others are read, is preferred as long as it loses at most one row in `ROWS_PER_TOLERATED_LOSS`.
     pub(super) fn best_rule(&self) -> (TextRule, LostRows) {
         let (lines, rows, backslashes) =
             (self.max_text_lines, Some(self.max_row_like_lines), self.backslashes);

@@ -58,14 +58,14 @@ pub(super) fn parse_first_line(
 ) -> (Line, Escape) {
     record.clear();
     let doubled = parse_cells(line, delimiter, Escape::Doubled, None, record);
-    let fits = doubled.open.is_none() && record.fits(width);
-    if (doubled.is_proper && (fits || width == 0)) || memmem::find(line, b"\\\"").is_none() {
+    let doubled_is_row = doubled.open.is_none() && record.fits(width);
+    if (doubled.is_proper && (doubled_is_row || width == 0)) || memmem::find(line, b"\\\"").is_none() {
         return (doubled, Escape::Doubled);
     }
     let mut backslash_record = Record::default();
     let escaped = parse_cells(line, delimiter, Escape::Backslash, None, &mut backslash_record);
-    let is_row = escaped.open.is_none() && backslash_record.fits(width);
-    let is_better = is_row || (escaped.open.is_some() && !doubled.is_proper);
+    let escaped_is_row = escaped.open.is_none() && backslash_record.fits(width);
+    let is_better = escaped_is_row || (escaped.open.is_some() && !doubled.is_proper);
     if escaped.is_proper && is_better {
         *record = backslash_record;
         return (escaped, Escape::Backslash);

@@ -41,7 +41,7 @@ impl Quoting {
 /// The line number of the first row of each kind that matters for the choice of a [`Quoting`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct QuoteEvidence {
-    /// A row with a stray mark that could close a text that another row leaves open: `6"`.
+    /// A row with a stray mark that could close a text that another row leaves open, such as the inch sign in `6"`.
     pub stray_mark: Option<u64>,
     /// A row that escapes marks with a backslash.
     pub backslash: Option<u64>,

@@ -27,7 +27,7 @@ impl Record {
         (0..self.len()).map(|at| self.get(at))
     }
 
-    /// Returns whether the line is empty or has only delimiters.
+    /// Returns whether the line is empty or has only delimiters and white space.
     pub(crate) fn is_blank(&self) -> bool {
         self.iter().all(|cell| cell.trim_ascii().is_empty())
     }

@@ -10,7 +10,7 @@ use super::header::{
 use crate::source::column_key;
 
 /// If the supposed header `found` is in fact a title, returns the line index and delimiter of the real header below it.
-/// `fixed` is a declared delimiter.
+/// `found` is also a line index and a delimiter. `fixed` is the declared delimiter, if there is one.
 pub(super) fn header_below(
     lines: &[&[u8]],
     found: (usize, u8),
@@ -20,7 +20,7 @@ pub(super) fn header_below(
     let fixed = fixed.or_else(|| lines.first().copied().and_then(declared_delimiter));
     // A quoted cell that spans lines is not a title.
     let title = lines.get(first).filter(|line| !has_open_quote(line))?;
-    let (width, mut rows) = (split_cells(title, delimiter).len(), 0);
+    let (width, mut possible_data_rows) = (split_cells(title, delimiter).len(), 0);
     // With a white-space delimiter, the lines' cell counts are unreliable because trailing white space was trimmed
     // from them. A first line with several cells then stays the header.
     if width > 1 && (delimiter.is_ascii_whitespace() || !looks_like_prose(title, delimiter)) {
@@ -41,8 +41,8 @@ pub(super) fn header_below(
         } else if width > 1 && split_cells(line, delimiter).into_iter().any(is_number) {
             // One line that has as many cells as the title and contains a number may be a note (`as of, 2024`). Several
             // such lines are data rows, so any later header belongs to another table.
-            rows += 1;
-            if rows > 1 {
+            possible_data_rows += 1;
+            if possible_data_rows > 1 {
                 return None;
             }
         }

@@ -193,9 +193,9 @@ fn list_files(
         let entry = entry.map_err(io)?;
         let (name, kind) = (entry.file_name(), entry.file_type().map_err(io)?);
         // Skip hidden files and Windows metadata files.
-        let hidden = ["desktop.ini", "thumbs.db"];
+        let windows_metadata_files = ["desktop.ini", "thumbs.db"];
         let lower = name.to_string_lossy().to_lowercase();
-        if lower.starts_with('.') || hidden.contains(&lower.as_str()) {
+        if lower.starts_with('.') || windows_metadata_files.contains(&lower.as_str()) {
             continue;
         }
         let path = relative_dir.join(name);

@@ -224,9 +224,9 @@ fn parse(text: &[u8], line: u64, columns: &Columns, row: &mut Row) -> bool {
 fn replace_non_finite(text: &[u8]) -> Option<Vec<u8>> {
     const WORDS: [(&[u8], &[u8]); 3] =
         [(b"-Infinity", b"\"-inf\""), (b"Infinity", b"\"inf\""), (b"NaN", b"null")];
-    let (mut out, mut rest, mut in_text, mut found) = (Vec::new(), text, false, false);
+    let (mut out, mut rest, mut in_string, mut found) = (Vec::new(), text, false, false);
     while let [first, tail @ ..] = rest {
-        let word = WORDS.iter().find(|(word, _)| !in_text && rest.starts_with(word));
+        let word = WORDS.iter().find(|(word, _)| !in_string && rest.starts_with(word));
         if let Some((word, json)) = word {
             out.extend_from_slice(json);
             (rest, found) = (rest.get(word.len()..)?, true);
@@ -235,9 +235,9 @@ fn replace_non_finite(text: &[u8]) -> Option<Vec<u8>> {
         out.push(*first);
         rest = tail;
         match first {
-            b'"' => in_text = !in_text,
+            b'"' => in_string = !in_string,
             // An escaped character does not end the string.
-            b'\\' if in_text => {
+            b'\\' if in_string => {
                 out.extend(rest.first());
                 rest = rest.get(1..).unwrap_or_default();
             }
@@ -251,6 +251,7 @@ fn replace_non_finite(text: &[u8]) -> Option<Vec<u8>> {
 struct Object<'a> {
     columns: &'a Columns,
     row: &'a mut Row,
+    /// The dotted path of this object's key; empty for the line's top-level object.
     prefix: &'a str,
     depth: usize,
 }

@@ -68,6 +68,7 @@ impl Chunk {
         (dictionary, column): (&mut Dictionary, &mut EncodedColumn),
         put: impl Fn(&Values, usize, (&mut Row, usize)),
     ) -> Result<()> {
+        // `dictionary` is new or has been reset, so the cached codes are no longer valid.
         if column.known_codes == 0 {
             self.dictionary_codes.fill(MISSING);
         }
@@ -200,8 +201,8 @@ impl PageReader for PageQueue {
     }
 }
 
-/// Returns the error for peeking at or skipping pages, which never happens: only list readers look ahead, and no row is
-/// skipped.
+/// Returns the error for peeking at or skipping pages, which never happens: the library looks ahead only in repeated
+/// (list) columns, and no row is skipped.
 fn sequential_only_error() -> ParquetError {
     ParquetError::General("pages must be read sequentially".into())
 }

@@ -54,10 +54,12 @@ pub struct ParquetTable {
 /// A selected column.
 struct Column {
     leaf_index: usize,
+    /// The Parquet definition level of a cell that has a value. A lower level marks a null.
     max_definition_level: i16,
     kind: Kind,
     definition_levels: Vec<i16>,
     values: Values,
+    /// The index of the next value to return from `values`, which omits nulls.
     next_value: usize,
     conversion: Option<Conversion>,
 }

@@ -250,6 +250,7 @@ impl Values {
                 Some(value) => put_integer(*value, kind, (row, cell), zone),
                 None => {}
             },
+            // INT96 is Parquet's legacy timestamp type, which is read as UTC.
             Self::Int96(values) => {
                 if let Some(value) = values.get(at) {
                     put_moment(
@@ -380,8 +381,8 @@ fn put_bytes(bytes: &[u8], kind: Kind, cell: usize, row: &mut Row) {
 /// Decodes a big-endian two's complement integer of 1 to 16 bytes.
 fn decode_signed(bytes: &[u8]) -> Option<i128> {
     let first = *bytes.first()?;
-    let start = if first & 0x80 == 0 { 0i128 } else { -1 };
-    (bytes.len() <= 16).then(|| bytes.iter().fold(start, |v, byte| v << 8 | i128::from(*byte)))
+    let sign_extension = if first & 0x80 == 0 { 0i128 } else { -1 };
+    (bytes.len() <= 16).then(|| bytes.iter().fold(sign_extension, |v, byte| v << 8 | i128::from(*byte)))
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ pub(super) enum Value {
     Number(f64),
     /// A date, a time of day or both, in ISO 8601.
     Date(String),
-    /// `#N/A`, `#DIV/0!` and the like, or a date outside the calendar. It is read as missing.
+    /// `#N/A`, `#DIV/0!` and the like, or a date outside the years 1 to 9999. It is read as missing.
     Error,
     /// A formula without a stored result.
     Uncalculated,
@@ -62,6 +62,7 @@ impl Value {
         let (day, time) =
             (seconds.div_euclid(SECONDS_PER_DAY), seconds.rem_euclid(SECONDS_PER_DAY));
         let days = match day {
+            // A serial number on day 0 is a time of day without a date.
             0 => {
                 let (hour, minute, second) = (time / 3600, time / 60 % 60, time % 60);
                 return Self::Date(format!("{hour:02}:{minute:02}:{second:02}"));

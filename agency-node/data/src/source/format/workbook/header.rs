@@ -61,7 +61,7 @@ fn is_title(row: &SheetRow) -> bool {
 }
 
 /// Refuses a last row that is a total or a footnote, which would otherwise be read as a record. The table has `width`
-/// columns.
+/// columns, and `follows_gap` is true if an empty row precedes this one.
 pub(super) fn check_last_row(
     row: &SheetRow,
     width: usize,

@@ -140,6 +140,7 @@ fn send_rows(
     name: &str,
     queue: &SyncSender<Vec<SheetRow>>,
 ) -> io::Result<()> {
+    // Excel counts dates from either 1900 or 1904, depending on the workbook.
     let is_1904 = workbook.has_1904_epoch();
     let mut cells =
         workbook.worksheet_cells_reader(name).map_err(|error| corruption_error(&error))?;
@@ -174,7 +175,7 @@ fn send_rows(
             row.cells.push((column, value));
         }
     }
-    // An error here only means that the table was closed early.
+    // An error here only means that the receiver stopped reading before the last row.
     _ = queue.send(batch);
     Ok(())
 }

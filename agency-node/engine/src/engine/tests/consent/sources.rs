@@ -26,6 +26,7 @@ fn sent_statement(federation: &Federation, i: usize, sent: &[FromNode]) -> Sourc
     SourceStatement::verify(text, &signed.signature, key(federation, i)).unwrap()
 }
 
+/// Offers the job to agency `i`, and returns the source statement in its acceptance.
 fn offer(federation: &mut Federation, i: usize) -> SourceStatement {
     let offer = federation.offer();
     let sent = federation.deliver_frame(i, offer);
@@ -103,6 +104,7 @@ fn a_dataset_that_has_changed_is_named_by_its_new_version_once_that_is_approved(
     assert_eq!(audited_statements(&fixture.federation), [first, second]);
 }
 
+/// Each call of `hello` starts a new session; its argument is an arbitrary software version.
 #[test]
 fn statement_is_sent_every_session_but_audited_only_on_change() {
     let mut federation = Federation::new(JOB);

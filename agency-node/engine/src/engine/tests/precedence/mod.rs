@@ -40,7 +40,8 @@ fn reset_agency(federation: &mut Federation, agency: usize, limit: BudgetLimit, 
     federation.engines[agency].set_policy(policy);
 }
 
-/// Returns `count` jobs that differ only in their nonce.
+/// Returns `count` jobs that differ only in their nonce. The last one becomes the federation's current job, which is
+/// the job that `ConsentFixture::approve` approves.
 fn jobs(federation: &mut Federation, count: usize) -> Vec<Job> {
     let next = |number| {
         federation.change(|manifest| manifest.nonce = format!("{number:02}"));
@@ -62,8 +63,8 @@ fn competing_jobs(affordable_jobs: usize) -> (Federation, Vec<Job>) {
     (federation, jobs)
 }
 
-/// Offers a job to the first agency. If `is_ranked`, the job's index is its precedence rank; a lower rank means an
-/// older job.
+/// Makes a job the federation's current job and offers it to the first agency. If `is_ranked`, the job's index is its
+/// precedence rank; a lower rank means an older job.
 fn offer(federation: &mut Federation, jobs: &[Job], index: usize, is_ranked: bool) -> Answers {
     federation.job = jobs[index].clone();
     let ToNode::JobOffer(mut offer) = federation.offer() else { panic!("no offer") };
@@ -137,6 +138,7 @@ fn younger_job_is_preempted_only_once_the_older_one_is_approved() {
 #[test]
 fn oldest_offers_stay_pending_and_the_rest_get_busy() {
     let (mut federation, jobs) = competing_jobs(1);
+    // The default policy has one training slot. A missing policy file then makes the node defer offers.
     federation.engines[0].set_policy(policy());
     federation.engines[0].suspend("no policy at x");
     let deferred = Some(RefusalCode::NotApproved);

@@ -9,7 +9,8 @@ use crate::state::ledger_head::head_after;
 
 const AT: &str = "2026-01-01T00:00:00Z";
 
-/// Writes a budget ledger with `charges` charges and returns its lines.
+/// Writes a budget ledger with a registration of the dataset `d`, a reservation for the job `j` and `charges` charges,
+/// and returns its lines.
 async fn with_charges(dir: &DataDir, charges: u32) -> Vec<String> {
     let (storage, identity) = (dir.storage().await.unwrap(), dir.identity().unwrap());
     let mut ledger = BudgetLedger::replay(&[]).unwrap();
@@ -81,6 +82,7 @@ async fn rolled_back_database_is_refused_and_recovered_from_an_export() {
 async fn write_off_counts_the_whole_budget_as_spent() {
     let (_root, dir) = enrolled_data_dir();
     with_charges(&dir, 2).await;
+    // An intact ledger has nothing to write off.
     write_off(&dir).await.unwrap_err();
     truncate_ledger(&dir, 2).await;
     write_off(&dir).await.unwrap();

@@ -66,7 +66,7 @@ async fn card_gets_registration_facts_and_an_increasing_version() {
     publish_text(&root, &dir, CARD).await.unwrap();
     assert_eq!(published_card(&dir).await.unwrap().facts.version, 3);
     let recorded = dir.storage().await.unwrap().audit_lines().await.unwrap();
-    assert_eq!(recorded.len(), 4, "expected one audit event per change");
+    assert_eq!(recorded.len(), 4, "expected audit events for three publications and the first withdrawal");
     assert!(
         run_card_action(&dir, "e", &CardAction::default())
             .await
@@ -109,12 +109,12 @@ async fn newly_unhidden_columns_are_listed() {
 fn hidden_column_with_a_readable_source_gives_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let rule = "[columns.pay]\nfrom = \"salary\"\n";
-    let hides = "[columns.pay]\nhidden = true\n";
-    let both = format!("{hides}[columns.Salary]\nhidden = true\n");
-    for (mapping, columns, warned) in [
-        (rule.to_owned(), hides, true),
-        (rule.to_owned(), both.as_str(), false),
-        (format!("unmapped = \"hide\"\n{rule}"), hides, false),
+    let hides_pay = "[columns.pay]\nhidden = true\n";
+    let hides_pay_and_salary = format!("{hides_pay}[columns.Salary]\nhidden = true\n");
+    for (mapping, columns, expects_warning) in [
+        (rule.to_owned(), hides_pay, true),
+        (rule.to_owned(), hides_pay_and_salary.as_str(), false),
+        (format!("unmapped = \"hide\"\n{rule}"), hides_pay, false),
     ] {
         // A JSON Lines file has no header, so its rows determine the columns. Column names match case-insensitively.
         for (file, table) in [
@@ -131,7 +131,7 @@ fn hidden_column_with_a_readable_source_gives_a_warning() {
             let card = DatasetCard::from_toml(&text, sample_facts()).unwrap();
             let actual = exposure_warnings(&card, &records).unwrap();
             let is_warned = actual.iter().any(|line| line.contains("derives it from salary"));
-            assert_eq!(is_warned, warned, "{file}: {actual:?}");
+            assert_eq!(is_warned, expects_warning, "{file}: {actual:?}");
         }
     }
 }

@@ -109,8 +109,8 @@ impl NodeDiagnostics<'_> {
     ) {
         let (registered, unregistered): (Vec<&str>, Vec<&str>) =
             policy.approval.stewards_of(dataset).partition(|name| consent.is_registered(name));
-        let needed = policy.approval.people as usize;
-        if registered.len() >= needed {
+        let required_approvals = policy.approval.people as usize;
+        if registered.len() >= required_approvals {
             return;
         }
         let add_command =
@@ -134,7 +134,7 @@ impl NodeDiagnostics<'_> {
             ),
         };
         let message = format!(
-            "jobs on {dataset} need approval by {needed} of its data stewards, but only {} can approve: {cause}",
+            "jobs on {dataset} need approval by {required_approvals} of its data stewards, but only {} can approve: {cause}",
             registered.len()
         );
         report.problem("steward", message, fix).with_subject(dataset);

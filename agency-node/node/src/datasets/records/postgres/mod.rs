@@ -135,6 +135,8 @@ impl Origin for Database {
 
     fn database(&self, path: &Path) -> Result<Option<Box<dyn pushdown::Database>>, DataError> {
         let config = Config::load(path).map_err(DataError::Database)?;
+        // The setting `questions` selects how much of a researcher's query the database computes. By default, the
+        // database only returns rows.
         if matches!(config.questions, None | Some(PushdownMode::Rows)) {
             return Ok(None);
         }

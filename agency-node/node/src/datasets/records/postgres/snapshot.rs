@@ -29,9 +29,11 @@ pub struct SnapshotOrigin(Arc<Snapshot>);
 
 /// A query's rows.
 struct Snapshot {
+    /// The column names.
     names: Vec<String>,
     /// The chunks, each stored as its byte length, row count, nonce and encrypted cells.
     file: Mutex<File>,
+    /// The file's length in bytes.
     bytes: u64,
     key: RandomizedNonceKey,
 }
@@ -151,6 +153,7 @@ struct Rows {
     /// Number of unread rows in the current chunk.
     rows_left: u64,
     line: u64,
+    /// For each selected column, its index among the snapshot's columns.
     column_indices: Vec<usize>,
 }
 

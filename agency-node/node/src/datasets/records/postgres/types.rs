@@ -95,8 +95,8 @@ impl Type {
             Self::Integer => {
                 (low > -MAX_EXACT_INTEGER).then(|| low.ceil().min(MAX_EXACT_INTEGER - 1.0))
             }
-            // Step down by one `f32` unit. That covers any rounding between a cell, its text and the parsed number,
-            // and stays within each type's range.
+            // Step down to the next smaller `f32`. This margin covers any rounding between a cell, its text and the
+            // parsed number, and stays within each type's range.
             _ => Some(f64::from((low as f32).next_down())).filter(|bound| bound.is_finite()),
         }
     }

@@ -35,12 +35,12 @@ pub enum CredentialSource {
 
 impl Credentials {
     /// Builds credentials by looking up `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN` with
-    /// `value`.
-    pub fn from_lookup(value: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
+    /// `lookup`.
+    pub fn from_lookup(lookup: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
         Some(Self {
-            key: value("AWS_ACCESS_KEY_ID")?,
-            secret: value("AWS_SECRET_ACCESS_KEY")?.into(),
-            token: value("AWS_SESSION_TOKEN").map(Into::into),
+            key: lookup("AWS_ACCESS_KEY_ID")?,
+            secret: lookup("AWS_SECRET_ACCESS_KEY")?.into(),
+            token: lookup("AWS_SESSION_TOKEN").map(Into::into),
         })
     }
 
@@ -61,7 +61,8 @@ impl Credentials {
         })
     }
 
-    /// Validates that the values fit in HTTP headers, because `object_store` panics otherwise.
+    /// Validates that the values contain only characters that HTTP headers allow, because `object_store` panics
+    /// otherwise.
     pub(super) fn validated(&self) -> Result<Arc<AwsCredential>, String> {
         let Self { key, secret, token } = self;
         if !(is_word(key) && is_word(secret) && token.as_ref().is_none_or(|token| is_word(token))) {

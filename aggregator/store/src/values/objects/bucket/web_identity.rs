@@ -2,7 +2,7 @@
 //! version 2011-06-15.
 //!
 //! The credential provider of the `object_store` crate is not used. It sends the token in the query string, which ends
-//! up in logs, and it cannot be told to discard credentials that the bucket has refused.
+//! up in logs, and it has no method to discard credentials that the bucket has refused.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -46,6 +46,7 @@ pub(super) struct RoleSession {
     cached: Mutex<Option<Lease>>,
 }
 
+/// Temporary credentials with their renewal and expiry times.
 #[derive(Debug)]
 struct Lease {
     credentials: Arc<AwsCredential>,
@@ -54,6 +55,8 @@ struct Lease {
 }
 
 impl RoleSession {
+    /// Creates a session after checking that the token file is readable. `authorities` is a file with CA certificates
+    /// to trust for the token service.
     pub(super) fn new(identity: WebIdentity, authorities: Option<&Path>) -> Result<Self, String> {
         read_token(&identity.token_file)?;
         let connector = Connector::new(&identity.endpoint, authorities)

@@ -1,5 +1,5 @@
-//! Routes messages between the sessions and the state machine, and counts their bytes. A broadcast is encoded once, and
-//! its bytes are shared.
+//! Routes messages between the nodes' sessions and the aggregator's secure-aggregation state machine, and counts the
+//! messages' bytes. A broadcast is encoded once, and its bytes are shared.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

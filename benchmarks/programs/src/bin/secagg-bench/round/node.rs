@@ -23,7 +23,7 @@ use super::watch::end_with_parent;
 use crate::usage::{CpuTime, peak_rss_bytes};
 use tributary_federation::secagg::party::{self, Party, Reply, Vectors};
 
-/// Capacity of the outgoing frame queue. The largest frame is one chunk.
+/// Capacity of the outgoing frame queue. The largest frame holds one chunk of a masked vector.
 const QUEUE_CAPACITY: usize = 2;
 /// Connection timeout, the same as at the aggregator.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -74,8 +74,8 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
     let plan = Plan::read(dir)?;
     let federation = plan.federation()?;
     let (limits, job) = (federation.limits(), federation.job());
-    let base = federation.view()?;
-    let arithmetic = Arithmetic::new(&plan.size, base.lane_bits, plan.rounds);
+    let base_round_view = federation.view()?;
+    let arithmetic = Arithmetic::new(&plan.size, base_round_view.lane_bits, plan.rounds);
     let training = Training {
         dir: dir.clone(),
         node: args.node,
@@ -85,7 +85,7 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
         rng: SecretRng::from_os()?,
         spare: None,
     };
-    let mut party = Party::new(federation.node(args.node)?, base, training)?;
+    let mut party = Party::new(federation.node(args.node)?, base_round_view, training)?;
 
     let credentials = NodeCredentials::load(&dir.join(plan::node_name(args.node)))?;
     let options = ClientOptions {

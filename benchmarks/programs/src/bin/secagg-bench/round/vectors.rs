@@ -27,7 +27,9 @@ const STEPS: [f32; 2] = [0.005, 0.015];
 pub struct Arithmetic {
     bits: LaneBits,
     nodes: u16,
+    /// The largest magnitude of one node's quantised value, chosen so that the sum over all nodes fits into a lane.
     clamp: i64,
+    /// The factor by which a parameter is multiplied before it is rounded to an integer.
     scale: f64,
     /// Factor that converts one lane of the sum to the mean of that parameter over the nodes.
     factor: f64,
@@ -301,6 +303,7 @@ mod tests {
                 assert_eq!(local_model, arithmetic.apply_local_step(next.clone(), node));
             }
             if let Lanes::Wide(words) = &mut sum {
+                // Corrupt one lane. Both the checksums and the deviation from the exact mean must reveal the change.
                 words[69_999] = words[69_999].wrapping_add(30);
                 assert_ne!(arithmetic.checksums(&sum), expected);
                 next = model;

@@ -29,7 +29,8 @@ fn noise(plan: &Plan, kind: Operation) -> f64 {
     plan.for_operation(kind).unwrap().release().unwrap().parameters.noise_multiplier
 }
 
-/// The share of the job's budget that all planned attempts of these kinds spend.
+/// The share of the job's budget that all planned attempts of these kinds spend. Costs are in `mu^2` of Gaussian
+/// differential privacy, so one attempt costs `1 / noise_multiplier^2`.
 fn budget_share(job: &JobSpec, kinds: &[Operation]) -> f64 {
     let plan = plan(job);
     let spent = kinds.iter().filter_map(|kind| {
@@ -42,12 +43,15 @@ fn budget_share(job: &JobSpec, kinds: &[Operation]) -> f64 {
 fn statistics_take_a_small_share_of_every_budget() {
     for epsilon in [0.1, 0.3, 0.5, 1.0] {
         let share = budget_share(&job(epsilon, ""), &[Operation::Statistics]);
+        // The share is at most `STATISTICS_SHARE` (0.08).
         assert!((0.07..=0.08).contains(&share), "{epsilon}: {share}");
     }
+    // With larger budgets, the noise multiplier stays at `MIN_STATISTICS_NOISE` (20).
     assert_eq!(job(2.0, "").privacy.statistics_noise_multiplier, 20.0);
     assert_eq!(job(8.0, "").privacy.statistics_noise_multiplier, 20.0);
 }
 
+/// The rounds that read held-out records together spend up to `HELD_OUT_SHARE` (0.95) of the budget.
 #[test]
 fn held_out_records_spend_their_budget_at_no_cost_to_training() {
     use Operation::{Evaluation, Fairness, Statistics, Training};
@@ -71,6 +75,7 @@ fn attribution_takes_a_small_share_from_training() {
     use Operation::{Attribution, Direction, Evaluation, Fairness, Statistics};
     let job = job(0.3, &with_fairness(EVALUATION, "attribution = true"));
     let attribution_share = budget_share(&job, &[Direction, Attribution]);
+    // The share is at most `ATTRIBUTION_SHARE` (0.08).
     assert!((0.078..=0.08).contains(&attribution_share), "{attribution_share}");
     let held_out = budget_share(&job, &[Statistics, Evaluation, Fairness, Direction]);
     assert!((0.93..=0.95).contains(&held_out), "{held_out}");
@@ -127,11 +132,11 @@ fn explicit_noise_is_kept_and_defaults_use_the_remaining_budget() {
 
 #[test]
 fn fixed_defaults_apply_to_manifests_and_to_jobs_without_a_target_epsilon() {
-    let given = job_toml(2.0, EVALUATION).replace("epsilon = 2.0", "noise_multiplier = 2.0");
+    let without_target = job_toml(2.0, EVALUATION).replace("epsilon = 2.0", "noise_multiplier = 2.0");
     let mut manifest = serde_json::to_value(job(0.5, EVALUATION)).unwrap();
     manifest["privacy"].as_object_mut().unwrap().remove("statistics_noise_multiplier");
     manifest["evaluation"].as_object_mut().unwrap().remove("noise_multiplier");
-    for job in [JobSpec::from_toml(&given).unwrap(), serde_json::from_value(manifest).unwrap()] {
+    for job in [JobSpec::from_toml(&without_target).unwrap(), serde_json::from_value(manifest).unwrap()] {
         let job = job.with_resolved_defaults(&[1000; 5]);
         assert_eq!(job.privacy.statistics_noise_multiplier, 20.0);
         assert_eq!(job.evaluation.unwrap().noise_multiplier, 10.0);
@@ -144,6 +149,7 @@ fn evaluations_leave_most_of_the_budget_to_training_under_older_versions() {
     job.assume_sequential_composition();
     let job = job.with_resolved_defaults(&[1000; 5]);
     let share = budget_share(&job, &[Operation::Evaluation]);
+    // The share is at most `COMPETING_SHARE` (0.1).
     assert!((0.098..=0.1).contains(&share), "{share}");
     for version in [Version::FRESH, Version::WITH_LOSS_ACCOUNTANT] {
         let training = |job| {

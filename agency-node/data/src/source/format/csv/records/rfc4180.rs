@@ -1,4 +1,5 @@
-//! Reads quoted records as RFC 4180 defines them, so that a valid row is one row whatever its quoted cells contain.
+//! Reads quoted records as RFC 4180 defines them, so that a valid record is read as one row even if its quoted cells
+//! contain line breaks.
 //!
 //! If a quoted cell is not closed properly, or its record has the wrong number of cells, only the line that opens the
 //! cell is rejected.
@@ -24,14 +25,14 @@ impl<R: Read> RecordReader<R> {
         let may_continue = first_line.open.is_some() || self.lines.slice(0, end).contains(&b'\\');
         let mut full_record = Record::default();
         if let Some(end) = end.filter(|_| may_continue)
-            && let Some(last) = self.multiline_record(0..end, escape, &mut full_record)?
-            && !self.begins_own_record(last.clone(), escape)?
+            && let Some(last_line) = self.multiline_record(0..end, escape, &mut full_record)?
+            && !self.begins_own_record(last_line.clone(), escape)?
         {
             *record = full_record;
             self.seen_multiline = true;
-            let (bytes, number) = (self.lines.slice(0, Some(last.end)), self.lines.number());
-            self.quotes.add_valid_multiline_row(bytes, (self.delimiter, self.width), number);
-            return Ok(Ok(last.end + 1));
+            let (bytes, line_number) = (self.lines.slice(0, Some(last_line.end)), self.lines.number());
+            self.quotes.add_valid_multiline_row(bytes, (self.delimiter, self.width), line_number);
+            return Ok(Ok(last_line.end + 1));
         }
         Ok(if first_line.open.is_none() {
             Ok(next_line_start(end))

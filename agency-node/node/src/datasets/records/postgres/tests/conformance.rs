@@ -92,6 +92,8 @@ fn database_sums_equal_node_sums_for_random_queries() {
     );
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n\n"));
     assert_eq!(server.errors(), "", "no table value may make an SQL statement fail");
+    // Four mappings in two modes give `8 * query_count` queries. To show that the comparison is not vacuous, more than
+    // half must have a non-zero sum, and index filters and sums in SQL must each occur more than `query_count` times.
     assert!(
         nonempty_results > 4 * query_count
             && filtered_by_index > query_count

@@ -16,7 +16,7 @@ use super::*;
 use crate::datasets::records::{Kind, Records};
 
 impl Server {
-    /// Writes a configuration and opens it.
+    /// Writes a dataset configuration with this SQL query, and returns the dataset's records.
     fn records(&self, query: &str, mapping: &str) -> Records {
         self.records_via_pool(None, query, mapping)
     }
@@ -84,6 +84,7 @@ fn query_is_read_as_a_table_and_cannot_modify_data() {
     let records = server.records(QUERY, MAPPING);
     assert_eq!(records.check().unwrap(), 11);
     let (data, skipped) = records.load(&spec(), &Assets::none()).unwrap();
+    // Row 11 has only an `id`, so it has no label and is skipped.
     assert_eq!((data.len(), skipped.unknown_labels), (10, 1));
     assert_eq!(data.labels(&[0, 1]), [0.0, 1.0]);
     let mut table = Query::open(&server.path("query.toml")).unwrap();
@@ -98,6 +99,7 @@ fn query_is_read_as_a_table_and_cannot_modify_data() {
     assert!(missing.contains("columns.x"), "{missing}");
     let duplicate_error = error("SELECT x, x, ill FROM t");
     assert!(duplicate_error.contains("two columns named \"x\""), "{duplicate_error}");
+    // SQLSTATE 42601 is a syntax error, and 22P02 is text that cannot be cast to the requested type.
     for (query, expected_text) in [
         ("SELECT x, ill FROM t; DROP TABLE t", "42601"),
         ("DELETE FROM t RETURNING x, ill", "SQLSTATE"),

@@ -40,7 +40,7 @@ impl Server {
         self.postgres.path(name)
     }
 
-    /// Runs SQL statements, through the PgBouncer pool of this mode if one is given.
+    /// Runs SQL statements, through PgBouncer if `pool` names a pooling mode, and directly otherwise.
     pub fn sql(&self, pool: Option<&str>, sql: &str) {
         let (socket, port) =
             (self.path(pool.unwrap_or_default()), pool.map_or(5432, |_| POOL_PORT));
@@ -55,7 +55,8 @@ impl Server {
         log.matches("DECLARE records").count()
     }
 
-    /// Starts PgBouncer in a pooling mode (`session` or `transaction`). Its socket is in a folder of that name.
+    /// Starts PgBouncer in a pooling mode (`session` or `transaction`). Its socket is in a folder that is named after
+    /// the mode.
     pub fn pool(&self, mode: &str) -> Pool {
         let (folder, file) = (self.path(mode), self.path(&format!("{mode}.ini")));
         std::fs::create_dir(&folder).unwrap();
