@@ -121,6 +121,13 @@ impl Request for Table1Args {
         let names = self.chosen_columns(schema);
         let characteristics =
             names.iter().map(|name| self.characteristic(schema, name)).collect::<Result<_>>()?;
+        if let Some(Clip { column, .. }) =
+            self.clip.iter().find(|clip| self.by.contains(&clip.column))
+        {
+            bail!(
+                "--clip cannot apply to {column}, which defines the groups (--by): select groups with --where"
+            );
+        }
         for name in self.categorical.iter().chain(self.clip.iter().map(|clip| &clip.column)) {
             ensure!(
                 names.contains(name) || self.by.contains(name),

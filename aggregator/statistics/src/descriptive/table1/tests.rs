@@ -200,6 +200,7 @@ fn mistakes_are_refused_with_a_remedy() {
         ("--columns time --clip time=50:60", "does not overlap"),
         ("--columns time --clip time=9", "two ascending numbers"),
         ("--columns arm --clip arm=0:1", "arm is categorical"),
+        ("--columns time --by arm --clip arm=0:1", "select groups with --where"),
         ("--columns time --categorical event", "add it to --columns"),
     ] {
         let error = analyse(options, &[], 1.0, &mut Random(0)).unwrap_err().to_string();
