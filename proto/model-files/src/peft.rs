@@ -10,7 +10,7 @@ use safetensors::{SafeTensors, serialize};
 use serde_json::{Value, json};
 use tributary_job::family::AdapterExport;
 
-use crate::description::KEY_JOB;
+use crate::description::{KEY_JOB, KEY_SIMULATION};
 use crate::export::{ExportError, Files, sorted_header};
 
 /// Name of the adapter configuration file.
@@ -45,7 +45,7 @@ pub(crate) fn files(model: &[u8], export: &AdapterExport<'_>) -> Result<Files, E
         .map(|name| file.tensor(&name).map(|tensor| (name, tensor)))
         .collect::<Result<_, _>>()?;
     let mut metadata = header.metadata().clone().unwrap_or_default();
-    metadata.retain(|key, _| ["format", KEY_JOB].contains(&key.as_str()));
+    metadata.retain(|key, _| ["format", KEY_JOB, KEY_SIMULATION].contains(&key.as_str()));
     let tensors = sorted_header(&serialize(tensors, Some(metadata))?)?;
     let config = format!("{:#}\n", config(export, &modules)).into_bytes();
     Ok(vec![(TENSORS, tensors), (CONFIG, config)])
@@ -187,6 +187,20 @@ mod tests {
         let metadata = header.metadata().clone().unwrap();
         assert_eq!((metadata["format"].as_str(), metadata.len()), ("pt", 2));
         assert_eq!(metadata[KEY_JOB], "ab12");
+    }
+
+    #[test]
+    fn adapters_keep_the_simulation_warning() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("model.safetensors");
+        let description = adapters(&[LoraTarget::Query], None);
+        let (layout, mut metadata) = (description.layout(), description.to_metadata().unwrap());
+        metadata.insert(KEY_SIMULATION.to_owned(), "simulated".to_owned());
+        write_model(&path, &layout, &layout.initial_parameters(1), &metadata).unwrap();
+        write_config_from_metadata(&path).unwrap();
+        let bytes = fs::read(folder.path().join(TENSORS)).unwrap();
+        let (_, header) = SafeTensors::read_metadata(&bytes).unwrap();
+        assert_eq!(header.metadata().as_ref().unwrap()[KEY_SIMULATION], "simulated");
     }
 
     /// If the model file is itself named `adapter_model.safetensors`, the extracted adapters do not overwrite it.
