@@ -49,7 +49,9 @@ pub fn parse(arguments: &[OsString]) -> Result<Invocation, Error> {
     }
     // Each program's `run_matches` expects the `ArgMatches` whose subcommand is the command to run.
     let daemon = Program::ALL.into_iter().find(|program| program.operator_group() == Some(name));
-    let subcommand_owner = subcommand_matches.subcommand_name().and_then(|subcommand| routes::owner(Some(name), subcommand));
+    let subcommand_owner = subcommand_matches
+        .subcommand_name()
+        .and_then(|subcommand| routes::owner(Some(name), subcommand));
     if let Some(program) = daemon.or(subcommand_owner) {
         return Ok(Invocation::Command(program, subcommand_matches.clone()));
     }

@@ -282,9 +282,13 @@ fn census_attribution_matches_leave_one_out_retraining() {
         }
     }
     // `ratio` is the least-squares slope, through the origin, of the predicted changes on the retrained changes.
-    let (ratio, interval_count) = (sum_of_products / sum_of_squares, RETRAINING_RUNS as usize * job.agencies.len());
+    let (ratio, interval_count) =
+        (sum_of_products / sum_of_squares, RETRAINING_RUNS as usize * job.agencies.len());
     println!(
         "predicted changes are {ratio:.2} times those from retraining, and {covered} of {interval_count} intervals cover them"
     );
-    assert!((0.85..1.1).contains(&ratio) && 10 * covered >= 9 * interval_count, "{ratio} {covered}");
+    assert!(
+        (0.85..1.1).contains(&ratio) && 10 * covered >= 9 * interval_count,
+        "{ratio} {covered}"
+    );
 }

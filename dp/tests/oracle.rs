@@ -73,8 +73,10 @@ fn curve(mechanism: &str, p: &Value) -> Option<RdpCurve> {
         }
         "distributed_discrete_gaussian" => {
             let (sigma, nodes) = (number(p, "sigma_local_int"), number(p, "nodes"));
-            let l2_sensitivity = sensitivity(number(p, "clip_scaled"), number(p, "dim"), number(p, "beta"));
-            let gaussian = subsampled_gaussian(number(p, "q"), sigma * nodes.sqrt() / l2_sensitivity).unwrap();
+            let l2_sensitivity =
+                sensitivity(number(p, "clip_scaled"), number(p, "dim"), number(p, "beta"));
+            let gaussian =
+                subsampled_gaussian(number(p, "q"), sigma * nodes.sqrt() / l2_sensitivity).unwrap();
             let tau = discrete_sum_tau(sigma, nodes as u16);
             &gaussian + &discrete_correction(tau, number(p, "dim") as usize)
         }

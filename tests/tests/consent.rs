@@ -231,14 +231,20 @@ fn roster_with_an_unpinned_agency_is_refused() {
         "the aggregator must learn only the refusal code"
     );
     let south = federation.node("south");
-    expect_words("status", &south.call(&["status"]).ok(), &["policy-roster", "east", east_fingerprint]);
+    expect_words(
+        "status",
+        &south.call(&["status"]).ok(),
+        &["policy-roster", "east", east_fingerprint],
+    );
     south.process().wait_for_log(east_fingerprint, SHORT_TIMEOUT);
 
     // The operator verifies east's fingerprint and pins it while the daemon runs. The next job then runs.
     south.call(&["peers", "add", "east", "0000-0000"]).refused(&["not a fingerprint"]);
     south.call(&["peers", "add", "east", east_fingerprint]).ok();
     let other_fingerprint = "0000-0000-0000-0000-0000-0000-0000-0000";
-    south.call(&["peers", "add", "east", other_fingerprint]).refused(&["pinned to", "peers remove"]);
+    south
+        .call(&["peers", "add", "east", other_fingerprint])
+        .refused(&["pinned to", "peers remove"]);
     let job = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&job);
 }

@@ -103,8 +103,12 @@ mod tests {
         assert!(matches!(counted(b"a,\xff\n1,2\n", 1), Err(DataError::Malformed(_))));
         let over_limit = MAX_RECORDS_PER_NODE + 1;
         assert!(matches!(counted(b"a\n", over_limit), Err(DataError::TooManyRows { .. })));
-        let check_with_declared_count = |rows| check_counted(&CsvTable::new(&b"a\n"[..], b',')?, over_limit, rows);
-        assert!(check_with_declared_count(over_limit).is_ok() && check_with_declared_count(over_limit - 1).is_err());
+        let check_with_declared_count =
+            |rows| check_counted(&CsvTable::new(&b"a\n"[..], b',')?, over_limit, rows);
+        assert!(
+            check_with_declared_count(over_limit).is_ok()
+                && check_with_declared_count(over_limit - 1).is_err()
+        );
     }
 
     #[test]

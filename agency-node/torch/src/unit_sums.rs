@@ -201,7 +201,8 @@ impl<N: Network> TrainerCore<N> {
         static PROBED_SIZES: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
         let mut probed_sizes = PROBED_SIZES.lock().unwrap_or_else(PoisonError::into_inner);
         let ComputeSettings { device, matmul_kind, .. } = crate::compute::settings();
-        let cache_key = format!("{} {} {device:?} {matmul_kind:?}", self.batching.name, self.microbatch);
+        let cache_key =
+            format!("{} {} {device:?} {matmul_kind:?}", self.batching.name, self.microbatch);
         if let Some(microbatch) = probed_sizes.get(&cache_key) {
             return Ok(*microbatch);
         }

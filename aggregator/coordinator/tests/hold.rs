@@ -96,7 +96,8 @@ fn held_after_two_reconnected() -> Federation {
 
 #[test]
 fn agencies_that_reconnect_during_a_hold_join_the_next_attempt() {
-    let mut f = held_after_two_reconnected(); f.release_hold();
+    let mut f = held_after_two_reconnected();
+    f.release_hold();
     f.run(ALL_EVENTS);
     for _ in 0..5 {
         f.advance_clock(TIMEOUTS.step);

@@ -35,7 +35,8 @@ fn peak_memory_of_a_round_is_the_sum_plus_a_few_chunks() {
     // therefore be subtracted from the sum.
     assert!(!f.nodes[4].held.is_empty());
     f.disconnect(4);
-    f.advance_clock(TIMEOUTS.train); assert!(f.finished.clone().unwrap().0, "the job must complete");
+    f.advance_clock(TIMEOUTS.train);
+    assert!(f.finished.clone().unwrap().0, "the job must complete");
     assert_eq!(f.entries(KIND_ROUND)[1]["dropped"], serde_json::json!(["e"]));
     // The allowance is ten chunks at four bytes per lane.
     let (peak, chunk_allowance_bytes) = (take_peak_bytes(), 10 * 4 * CHUNK_LANES);
@@ -68,5 +69,6 @@ fn a_model_that_cannot_be_read_back_halts_the_job_until_a_restart() {
     f.restart();
     f.connect_all();
     f.run(ALL_EVENTS);
-    f.advance_clock(TIMEOUTS.step); assert!(f.finished.clone().unwrap().0, "the job must complete");
+    f.advance_clock(TIMEOUTS.step);
+    assert!(f.finished.clone().unwrap().0, "the job must complete");
 }

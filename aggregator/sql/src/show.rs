@@ -298,7 +298,11 @@ mod tests {
                 with_interval(41_210.0, 41_138.0, 41_282.0),
                 with_interval(9.4321, 9.2, 9.61),
             ),
-            row(Label::Text("=1+1".into()), with_interval(300.0, 228.0, 372.0), with_interval(-0.01, -2.0, 2.0)),
+            row(
+                Label::Text("=1+1".into()),
+                with_interval(300.0, 228.0, 372.0),
+                with_interval(-0.01, -2.0, 2.0),
+            ),
             row(Label::Others, figure(None, Some((0.0, 1110.0))), figure(None, None)),
         ];
         Answer { columns, rows }
@@ -315,7 +319,8 @@ JFK               41,210  41,138 - 41,282           9.4  9.2 - 9.6
 ";
         let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         assert_eq!(words(&text), words(expected), "{text}");
-        let first_cell_ends: Vec<usize> = text.lines().take(3).map(|line| line.find("  ").unwrap()).collect();
+        let first_cell_ends: Vec<usize> =
+            text.lines().take(3).map(|line| line.find("  ").unwrap()).collect();
         assert_eq!(first_cell_ends, [4, 3, 4], "text is left-aligned:\n{text}");
     }
 

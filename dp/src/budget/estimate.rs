@@ -28,14 +28,20 @@ impl JobPrivacy {
     }
 
     /// Returns the estimate for a privacy unit in the data partition `partition` (training or held-out).
-    fn estimate_for(&self, partition: Part, adversary: Adversary, delta: f64) -> Result<f64, DpError> {
+    fn estimate_for(
+        &self,
+        partition: Part,
+        adversary: Adversary,
+        delta: f64,
+    ) -> Result<f64, DpError> {
         let (mut mechanisms_with_counts, mut discrete_correction) = (Vec::new(), 0.0);
         let relevant = self.releases().filter(|planned| planned.part.includes(partition));
         for ReleaseSeries { release, count, .. } in relevant {
             let shares = adversary.honest_shares(release);
             let noise_multiplier = release.noise_multiplier_with(shares)?;
             let sampling_rate = release.parameters.sampling_rate;
-            mechanisms_with_counts.push((LossMechanism::SampledGaussian { sampling_rate, noise_multiplier }, *count));
+            mechanisms_with_counts
+                .push((LossMechanism::SampledGaussian { sampling_rate, noise_multiplier }, *count));
             let tau = discrete_sum_tau(release.sigma_local, shares);
             discrete_correction +=
                 2.0 * tau * release.parameters.dimension as f64 * f64::from(*count);

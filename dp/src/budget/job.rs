@@ -53,7 +53,8 @@ impl JobPrivacy {
     /// # Errors
     /// As [`JobPrivacy::rdp`].
     pub fn rdp_against(&self, adversary: Adversary) -> Result<RdpCurve, DpError> {
-        let mut totals: Vec<_> = self.unit_parts().map(|unit_part| (unit_part, RdpCurve::zero())).collect();
+        let mut totals: Vec<_> =
+            self.unit_parts().map(|unit_part| (unit_part, RdpCurve::zero())).collect();
         for ReleaseSeries { release, count, part, .. } in self.releases() {
             let series_curve =
                 release.rdp_with_honest(adversary.honest_shares(release))?.times(*count);

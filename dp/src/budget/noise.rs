@@ -55,7 +55,8 @@ impl<'a> NoiseAccounting<'a> {
                     Ok::<_, DpError>((release.continuous_with(honest_noise_shares)?, *count))
                 };
                 let part_loss = |data_partition: Part| {
-                    let relevant = job.releases().filter(|planned| planned.part.includes(data_partition));
+                    let relevant =
+                        job.releases().filter(|planned| planned.part.includes(data_partition));
                     let noise = relevant.map(noise).collect::<Result<Vec<_>, _>>()?;
                     JobLoss::new(&noise, job.delta)
                 };

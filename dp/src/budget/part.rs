@@ -41,7 +41,9 @@ impl Part {
     /// Whether one unit can affect both a release on `self` and a release on `other`.
     #[must_use]
     pub fn overlaps(self, other: Self) -> bool {
-        Self::DISJOINT.into_iter().any(|unit_part| self.includes(unit_part) && other.includes(unit_part))
+        Self::DISJOINT
+            .into_iter()
+            .any(|unit_part| self.includes(unit_part) && other.includes(unit_part))
     }
 
     /// Whether this part contains all units. Serialisation omits this default.

@@ -70,7 +70,9 @@ impl RunningEpsilon {
         for SeriesCost { name, planned, part, cost } in &self.kinds {
             let count = count(name);
             is_complete &= count >= *planned;
-            for ((disjoint_part, curve), paid) in Part::DISJOINT.iter().zip(&mut curves).zip(&mut paid) {
+            for ((disjoint_part, curve), paid) in
+                Part::DISJOINT.iter().zip(&mut curves).zip(&mut paid)
+            {
                 match cost {
                     _ if !part.includes(*disjoint_part) => {}
                     Cost::Curve(release_curve) => *curve += &release_curve.times(count),
@@ -79,7 +81,8 @@ impl RunningEpsilon {
             }
         }
         // A privacy unit is either trained on or held out, so take the larger of the two parts' costs.
-        let [(curve, paid), (other_curve, other_paid)] = [(&curves[0], paid[0]), (&curves[1], paid[1])];
+        let [(curve, paid), (other_curve, other_paid)] =
+            [(&curves[0], paid[0]), (&curves[1], paid[1])];
         let (curve, paid) = (curve.pointwise_max(other_curve), paid.max(other_paid));
         match &self.job_bound {
             None => Ok(epsilon(&curve, self.delta)?.epsilon),

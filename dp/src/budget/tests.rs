@@ -66,7 +66,10 @@ fn deductions_from_delta_are_small_but_nonzero() {
     let terms = g.delta_terms;
     assert_eq!(g.epsilon.delta, 1e-6);
     assert!(terms.remaining < 1e-6 && terms.remaining > 0.9999 * 1e-6);
-    assert!(terms.rounding + terms.sampler + terms.masking + terms.cryptography + terms.remaining <= 1e-6);
+    assert!(
+        terms.rounding + terms.sampler + terms.masking + terms.cryptography + terms.remaining
+            <= 1e-6
+    );
     assert!(terms.at_epsilon >= g.epsilon.epsilon);
     // The job has 15 honest noise shares, 300 releases and a million coordinates. `tv` bounds the total variation
     // distance of one sample.
@@ -149,7 +152,10 @@ fn local_noise_guarantee_holds_against_all_other_parties() {
     assert_eq!(local_epsilon, epsilon(&local, Adversary::EverybodyElse));
     // The same multiplier costs the same (apart from the delta set aside for a failure of masking) ...
     let distributed_epsilon = epsilon(&distributed, Adversary::Colluders);
-    assert!((local_epsilon / distributed_epsilon - 1.0).abs() < 1e-3, "{local_epsilon} {distributed_epsilon}");
+    assert!(
+        (local_epsilon / distributed_epsilon - 1.0).abs() < 1e-3,
+        "{local_epsilon} {distributed_epsilon}"
+    );
     // ... but each node's noise is larger by the square root of the number of honest survivors.
     let sqrt_honest = f64::from(distributed.main.release.honest_survivors).sqrt();
     let ratio = local.main.release.sigma_local / distributed.main.release.sigma_local;

@@ -311,10 +311,16 @@ mod tests {
         let all_bytes: Vec<u8> = (0..=255).collect();
         for secret in [0, 1, 0xa7] {
             let single_share_counts = histogram(secret, &[5], &all_bytes);
-            assert!(single_share_counts.len() == 256 && single_share_counts.values().all(|count| *count == 1));
+            assert!(
+                single_share_counts.len() == 256
+                    && single_share_counts.values().all(|count| *count == 1)
+            );
         }
         let share_pair_counts = histogram(0x3c, &[1, 2], &all_bytes);
-        assert!(share_pair_counts.len() == 65_536 && share_pair_counts.values().all(|count| *count == 1));
+        assert!(
+            share_pair_counts.len() == 65_536
+                && share_pair_counts.values().all(|count| *count == 1)
+        );
         // Negative control: the known bug of never drawing a zero coefficient
         // makes the secret's own value impossible as a share.
         let nonzero: Vec<u8> = (1..=255).collect();

@@ -121,11 +121,19 @@ fn conflicting_relays_prove_equivocation() {
         Party::Aggregator,
         expected_text,
     );
-    let ServerMessage::ShareRelay(mut relay_to_node_1) = tap.sent_to(1, Kind::ShareRelay) else { panic!() };
+    let ServerMessage::ShareRelay(mut relay_to_node_1) = tap.sent_to(1, Kind::ShareRelay) else {
+        panic!()
+    };
     relay_to_node_1.committed.remove(NodeIndex(5));
     relay_to_node_1.parcels.pop();
-    let relay_to_node_1 = ServerMessage::from(relay_to_node_1.signed_by(&cluster.aggregator)).encode();
-    assert_proves(&cluster, &equivocation(first, relay_to_node_1), Party::Aggregator, expected_text);
+    let relay_to_node_1 =
+        ServerMessage::from(relay_to_node_1.signed_by(&cluster.aggregator)).encode();
+    assert_proves(
+        &cluster,
+        &equivocation(first, relay_to_node_1),
+        Party::Aggregator,
+        expected_text,
+    );
 }
 
 #[test]

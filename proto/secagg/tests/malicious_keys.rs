@@ -133,7 +133,11 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
     };
     let mut forged = setup.hellos[1].clone();
     forged.entry.coin.0[3] ^= 1;
-    assert_blames(setup.server.handle(NodeIndex(1), forged.clone().into()), node_1, "bad signature");
+    assert_blames(
+        setup.server.handle(NodeIndex(1), forged.clone().into()),
+        node_1,
+        "bad signature",
+    );
     let foreign = setup.hellos[2].clone();
     assert_blames(setup.server.handle(NodeIndex(1), foreign.into()), node_1, "another node's name");
     let result = setup.server.handle(NodeIndex(7), forged.into());
@@ -146,8 +150,13 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
     );
     let small_order_key =
         resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.x25519 = [0; 32]));
-    assert_blames(setup.server.handle(NodeIndex(1), small_order_key.into()), node_1, "of small order");
-    let invalid_kem_key = resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.kem_key.fill(0xff)));
+    assert_blames(
+        setup.server.handle(NodeIndex(1), small_order_key.into()),
+        node_1,
+        "of small order",
+    );
+    let invalid_kem_key =
+        resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.kem_key.fill(0xff)));
     assert_blames(setup.server.handle(NodeIndex(1), invalid_kem_key.into()), node_1, "FIPS 203");
     let stale = resigned(&setup, 1, |hello| hello.context.0[0] ^= 1);
     let result = setup.server.handle(NodeIndex(1), stale.into());

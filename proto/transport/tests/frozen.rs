@@ -154,7 +154,8 @@ async fn reconnect_prefers_another_address_after_a_freeze() {
     let server = TestServer::start().await;
     let ((first, first_address), (second, second_address)) =
         (Forwarder::start(&server).await, Forwarder::start(&server).await);
-    let (endpoint, options) = (format!("https://{first_address},https://{second_address}"), options());
+    let (endpoint, options) =
+        (format!("https://{first_address},https://{second_address}"), options());
     second.frozen.store(usize::MAX, SeqCst);
     let (_to_server, mut from_server) = session(&server, &endpoint, &options).await;
     assert!(

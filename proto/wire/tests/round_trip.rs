@@ -488,7 +488,9 @@ fn submission_carries_the_job_with_and_without_defaults() {
         from_job: String::new(),
         open_job_toml: toml_without_defaults.into(),
     };
-    for (toml_without_defaults, expected) in [("", None), ("without defaults", Some("without defaults"))] {
+    for (toml_without_defaults, expected) in
+        [("", None), ("without defaults", Some("without defaults"))]
+    {
         let parsed = control::SubmitJob::try_from(request(toml_without_defaults)).unwrap();
         assert_eq!(parsed.open_job_toml.as_deref(), expected);
         assert_eq!(v1::SubmitJobRequest::from(parsed), request(toml_without_defaults));

@@ -257,7 +257,8 @@ impl Mechanism for MutantPipeline {
             | Mutant::PartsMixed => self.pipeline.vector(call, trainer),
             Mutant::RoundingUncounted => {
                 let scaled_clip_norm = scale * call.operation.clip_norm();
-                let planned_sensitivity = call.operation.release().map_or(scaled_clip_norm, |r| r.sensitivity);
+                let planned_sensitivity =
+                    call.operation.release().map_or(scaled_clip_norm, |r| r.sensitivity);
                 self.with_sigma(call, trainer, scaled_clip_norm / planned_sensitivity)
             }
         }

@@ -393,7 +393,10 @@ const FORBIDDEN_EXTERNAL_CRATES: &[(&[&str], &[&str], &str)] = &[
 /// External crates that must not appear in any build.
 const BANNED_CRATES: &[(&str, &str)] = &[
     ("ring", "rustls panics at start-up if a program has two cryptography providers"),
-    ("openssl", "TLS uses rustls with aws-lc; a second TLS library would need its own security updates"),
+    (
+        "openssl",
+        "TLS uses rustls with aws-lc; a second TLS library would need its own security updates",
+    ),
     ("openssl-sys", "TLS uses rustls with aws-lc, so that no system library is needed"),
     ("native-tls", "it depends on OpenSSL"),
 ];

@@ -106,7 +106,11 @@ fn every_source_path_in_developer_docs_exists() {
             }
         }
     }
-    assert!(missing_paths.is_empty(), "source paths that do not exist:\n{}\n", missing_paths.join("\n"));
+    assert!(
+        missing_paths.is_empty(),
+        "source paths that do not exist:\n{}\n",
+        missing_paths.join("\n")
+    );
 }
 
 /// Returns whether a code span is a source path rather than a command, placeholder, pattern or generated file.

@@ -144,7 +144,9 @@ fn documented_recovery_procedures_preserve_all_budget_charges() {
         isle.serve();
         assert_eq!(isle.node.charges(), newest_charges);
         // Move the node to another machine.
-        let [old_machine_commands, new_machine_commands] = &fences("backup-and-move.md", "Move to another machine")[..] else {
+        let [old_machine_commands, new_machine_commands] =
+            &fences("backup-and-move.md", "Move to another machine")[..]
+        else {
             panic!()
         };
         isle.run_fence(old_machine_commands);

@@ -66,7 +66,8 @@ fn five_agencies_train_one_model_and_everything_about_it_can_be_checked() {
 /// Verifies a node's budget ledger and returns the spent epsilon as text. `planned` is the epsilon of the job's plan.
 fn spent(node: &Node, planned: f64) -> String {
     let budget = node.settled_budget("toy");
-    let charges: Vec<_> = node.charges().into_iter().map(|(_, round, attempt)| (round, attempt)).collect();
+    let charges: Vec<_> =
+        node.charges().into_iter().map(|(_, round, attempt)| (round, attempt)).collect();
     let expected: Vec<(u64, u64)> = (0..=u64::from(ROUNDS)).map(|round| (round, 0)).collect();
     assert_eq!(charges, expected, "{}: expected one charge per round", node.agency());
     let kinds: Vec<_> = node.ledger_entries().into_iter().map(|e| e.kind).collect();

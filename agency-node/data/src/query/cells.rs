@@ -225,9 +225,13 @@ impl TimeColumn {
         if let Some(number) = self.cache.get(text) {
             return *number;
         }
-        let is_time_of_day_part = matches!(self.part, TimePart::Field(_)) && !self.part.is_date_part();
-        let moment =
-            if is_time_of_day_part { zone.parse_moment_or_time(text) } else { zone.parse_moment(text) };
+        let is_time_of_day_part =
+            matches!(self.part, TimePart::Field(_)) && !self.part.is_date_part();
+        let moment = if is_time_of_day_part {
+            zone.parse_moment_or_time(text)
+        } else {
+            zone.parse_moment(text)
+        };
         let number = match moment {
             Some(moment) => Number::Finite(self.part.extract(moment) as f64),
             None if text.is_empty() || is_missing(text) => Number::Missing,

@@ -141,7 +141,8 @@ impl Report {
         let groups = GroupReport::for_all_attributes(columns.groups());
         let mut report = Self { labels: label_values(spec), groups, ..Self::default() };
         // In a selected row, the label and the person identifier precede the features.
-        let first_feature_position = usize::from(spec.has_label()) + usize::from(spec.person_column.is_some());
+        let first_feature_position =
+            usize::from(spec.has_label()) + usize::from(spec.person_column.is_some());
         // A numeric label has bounds, like a feature.
         let label = label_as_feature(&spec.label);
         let mut features = feature_counters(&spec.features, first_feature_position);

@@ -70,8 +70,10 @@ impl Zone {
         for (previous_probe, probe) in probes.iter().zip(probes.iter().skip(1)) {
             let new_offset = offset(*probe);
             if offsets.last().is_some_and(|(_, last)| *last != new_offset) {
-                offsets
-                    .push((first_where(*previous_probe..*probe, |at| offset(at) == new_offset), new_offset));
+                offsets.push((
+                    first_where(*previous_probe..*probe, |at| offset(at) == new_offset),
+                    new_offset,
+                ));
             }
         }
         offsets

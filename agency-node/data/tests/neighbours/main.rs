@@ -215,8 +215,9 @@ impl Outcome {
         let Some(mapping) = first_mapping else { return };
         let changed_kind =
             KINDS.iter().find(|changed_kind| changed_kind.name == kind.changes_to).unwrap();
-        let mut rows: Vec<Row> =
-            (0..size).map(|_| Row::typical(changed_kind, dose_has_decimal_commas, random)).collect();
+        let mut rows: Vec<Row> = (0..size)
+            .map(|_| Row::typical(changed_kind, dose_has_decimal_commas, random))
+            .collect();
         write(&rows);
         // Compare the re-exported file, read with the originally stored format, with and without one more row.
         let (before, row) = (

@@ -302,7 +302,8 @@ async fn exchange_frames(
         metrics.received(&frame);
         operator.requesters.remember(&frame);
         if let ToNode::Welcome(welcome) = &frame {
-            let local_unix_seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+            let local_unix_seconds =
+                SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
             metrics.clock_skew(local_unix_seconds, welcome.unix_seconds);
             if let Some(text) = skew_warning(local_unix_seconds, welcome.unix_seconds) {
                 tracing::warn!("{text}");

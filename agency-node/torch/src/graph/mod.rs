@@ -114,11 +114,14 @@ impl GraphFamily {
     fn inputs_with_targets(&self, rows: Rows<'_>, labels: &[f32], salt: &Salt) -> Inputs {
         let salt = self.has_dropout.then_some(salt);
         if let Some(intervals) = &self.intervals {
-            let is_invalid_by_row = labels.iter().map(|label| intervals.follow_up(*label).is_none()).collect();
+            let is_invalid_by_row =
+                labels.iter().map(|label| intervals.follow_up(*label).is_none()).collect();
             let inputs = self.reader.read(rows, is_invalid_by_row, salt);
             let [exposures, events] = survival::exposures_and_events(labels, intervals);
             let interval_count = intervals.count();
-            return inputs.with_floats(exposures, interval_count).with_floats(events, interval_count);
+            return inputs
+                .with_floats(exposures, interval_count)
+                .with_floats(events, interval_count);
         }
         if self.target_width.is_some() {
             // Labels are unused, but a non-finite one still invalidates its row.

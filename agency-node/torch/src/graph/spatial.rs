@@ -59,17 +59,34 @@ pub(super) fn resize(x: &Tensor, step: &Resize, size: &[i64]) -> Result<Tensor, 
     let (output_size, align_corners, no_scale_factor) =
         (pad_dims(&step.to, dims, 1), step.align_corners, None::<f64>);
     let resized = match (step.f, dims) {
-        (Interpolation::Nearest, 3) => images.f_upsample_nearest3d(output_size, no_scale_factor, no_scale_factor, no_scale_factor),
-        (Interpolation::Nearest, _) => images.f_upsample_nearest2d(output_size, no_scale_factor, no_scale_factor),
-        (Interpolation::Cubic, _) => {
-            images.f_upsample_bicubic2d(output_size, align_corners, no_scale_factor, no_scale_factor)
+        (Interpolation::Nearest, 3) => images.f_upsample_nearest3d(
+            output_size,
+            no_scale_factor,
+            no_scale_factor,
+            no_scale_factor,
+        ),
+        (Interpolation::Nearest, _) => {
+            images.f_upsample_nearest2d(output_size, no_scale_factor, no_scale_factor)
         }
-        (Interpolation::Linear, 3) => {
-            images.f_upsample_trilinear3d(output_size, align_corners, no_scale_factor, no_scale_factor, no_scale_factor)
-        }
-        (Interpolation::Linear, _) => {
-            images.f_upsample_bilinear2d(output_size, align_corners, no_scale_factor, no_scale_factor)
-        }
+        (Interpolation::Cubic, _) => images.f_upsample_bicubic2d(
+            output_size,
+            align_corners,
+            no_scale_factor,
+            no_scale_factor,
+        ),
+        (Interpolation::Linear, 3) => images.f_upsample_trilinear3d(
+            output_size,
+            align_corners,
+            no_scale_factor,
+            no_scale_factor,
+            no_scale_factor,
+        ),
+        (Interpolation::Linear, _) => images.f_upsample_bilinear2d(
+            output_size,
+            align_corners,
+            no_scale_factor,
+            no_scale_factor,
+        ),
     };
     Ok(resized?.f_reshape(size)?)
 }

@@ -78,7 +78,11 @@ fn clipped_sums_equal_a_loop_over_units() {
                 assert_eq!(found.non_finite, 0);
                 let certainly_unclipped = norms.iter().filter(|n| **n * 1.02 < clip).count();
                 let certainly_clipped = norms.iter().filter(|n| **n > clip).count();
-                assert!((certainly_unclipped..=units.len() - certainly_clipped).contains(&found.unclipped), "{found:?}");
+                assert!(
+                    (certainly_unclipped..=units.len() - certainly_clipped)
+                        .contains(&found.unclipped),
+                    "{found:?}"
+                );
             }
         }
     }

@@ -67,18 +67,21 @@ fn sum_by_row(
             let unpadded_rows = microbatch.min(inputs.len() - start);
             let tensors =
                 inputs.tensors(start, start + unpadded_rows, microbatch, parameters.device())?;
-            gradients(network, parameters, &tensors, microbatch)?.add_to(sums, |row, norm_squared| {
-                // Skip padding rows. With non-finite parameters their gradients are not zero, and they must not be added.
-                if row >= unpadded_rows {
-                    return None;
-                }
-                // An invalid row contributes nothing, and is counted like a row with a non-finite gradient.
-                let bad = inputs.is_bad(start + row);
-                let weight = if bad { None } else { weighting.factor(norm_squared) };
-                *non_finite += usize::from(weight.is_none());
-                *unclipped += usize::from(weight == Some(1.0));
-                weight
-            })
+            gradients(network, parameters, &tensors, microbatch)?.add_to(
+                sums,
+                |row, norm_squared| {
+                    // Skip padding rows. With non-finite parameters their gradients are not zero, and they must not be added.
+                    if row >= unpadded_rows {
+                        return None;
+                    }
+                    // An invalid row contributes nothing, and is counted like a row with a non-finite gradient.
+                    let bad = inputs.is_bad(start + row);
+                    let weight = if bad { None } else { weighting.factor(norm_squared) };
+                    *non_finite += usize::from(weight.is_none());
+                    *unclipped += usize::from(weight == Some(1.0));
+                    weight
+                },
+            )
         },
     )?;
     let part = |(_, sums, non_finite, unclipped): (_, Sums, _, _)| ClippedSum {

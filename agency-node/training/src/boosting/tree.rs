@@ -139,7 +139,8 @@ impl TreeBuilder<'_> {
                     first_sums = [first_sums[0] + sums[*bin][0], first_sums[1] + sums[*bin][1]];
                     let second_sums =
                         [total_sums[0] - first_sums[0], total_sums[1] - first_sums[1]];
-                    let split_gain = gain(first_sums, child_smoothing) + gain(second_sums, child_smoothing)
+                    let split_gain = gain(first_sums, child_smoothing)
+                        + gain(second_sums, child_smoothing)
                         - gain(total_sums, 0.0);
                     if first_sums[1] >= MIN_CHILD_WEIGHT
                         && second_sums[1] >= MIN_CHILD_WEIGHT

@@ -41,7 +41,9 @@ pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(config: &SuiteConfig<'
         let mut expected_unclipped = expected.clone();
         for gradient in &gradients {
             let factor = (clip / norm(gradient)).min(1.0);
-            for ((clipped_total, unclipped_total), g) in expected.iter_mut().zip(&mut expected_unclipped).zip(gradient) {
+            for ((clipped_total, unclipped_total), g) in
+                expected.iter_mut().zip(&mut expected_unclipped).zip(gradient)
+            {
                 *clipped_total += factor * g;
                 *unclipped_total += g;
             }

@@ -48,7 +48,11 @@ pub(super) fn wrong_shapes_are_refused(config: &SuiteConfig<'_>) {
         for wrong_parameters in [&parameters[1..], &longer[..], &[]] {
             let batch = records.batch();
             let is_expected_error = |e| matches!(e, TrainerError::ParameterLength { .. });
-            assert!(trainer.clipped_gradient_sum(wrong_parameters, &batch, 1.0).is_err_and(is_expected_error));
+            assert!(
+                trainer
+                    .clipped_gradient_sum(wrong_parameters, &batch, 1.0)
+                    .is_err_and(is_expected_error)
+            );
             assert!(trainer.gradient_sum(wrong_parameters, &batch).is_err_and(is_expected_error));
             assert!(trainer.predict(wrong_parameters, batch.rows()).is_err_and(is_expected_error));
         }

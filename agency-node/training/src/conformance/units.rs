@@ -114,8 +114,10 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
                 let start: usize = lengths[..removed].iter().map(|n| *n as usize).sum();
                 let unit = start..start + lengths[removed] as usize;
                 let rest = records.select((0..records.len()).filter(|i| !unit.contains(i)));
-                let remaining_lengths: Vec<u32> = [&lengths[..removed], &lengths[removed + 1..]].concat();
-                let change = distance(&full_sum, &case.clipped_units(&rest, &remaining_lengths, clip).sum);
+                let remaining_lengths: Vec<u32> =
+                    [&lengths[..removed], &lengths[removed + 1..]].concat();
+                let change =
+                    distance(&full_sum, &case.clipped_units(&rest, &remaining_lengths, clip).sum);
                 let eta = unit_float_error(lengths.len(), records.len());
                 let bound = clip * (1.0 + NORM_SLACK) * (1.0 + eta);
                 assert!(

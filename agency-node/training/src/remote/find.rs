@@ -151,7 +151,11 @@ mod tests {
         );
         let with_gpu = found(None, true).unwrap();
         assert_eq!((&with_gpu.folder, with_gpu.cuda), (&python, Some(python.join(CUDA_LIBRARY))));
-        assert_eq!(found(None, false).unwrap().cuda, None, "CUDA is not used without an NVIDIA driver");
+        assert_eq!(
+            found(None, false).unwrap().cuda,
+            None,
+            "CUDA is not used without an NVIDIA driver"
+        );
         let bundled = create_folder("venv/lib/tributary", &[CPU_LIBRARY]);
         assert_eq!(found(None, true).unwrap(), Libtorch { folder: bundled.clone(), cuda: None });
         let configured = create_folder("own/lib", &[CPU_LIBRARY]);

@@ -147,8 +147,8 @@ impl BinnedTable {
                 }
                 Column::Wide(bin_indices) => {
                     for (leaf, bin_index) in leaves.iter_mut().zip(&bin_indices[records.clone()]) {
-                        *leaf |=
-                            u16::from(split.right.get(*bin_index as usize) == Some(&true)) << bit_index;
+                        *leaf |= u16::from(split.right.get(*bin_index as usize) == Some(&true))
+                            << bit_index;
                     }
                 }
             }

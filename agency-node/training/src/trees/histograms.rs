@@ -266,10 +266,9 @@ impl<'a> HistogramSum<'a> {
                 let start = self.layout.histogram(stage_index, query).start / WIDTH;
                 if let Some(bins) = gathered.get(column) {
                     let mut sum_index_by_bin = [0; 256];
-                    sum_index_by_bin
-                        .iter_mut()
-                        .zip(buckets)
-                        .for_each(|(sum_index, bucket)| *sum_index = (start + usize::from(*bucket)) as u32);
+                    sum_index_by_bin.iter_mut().zip(buckets).for_each(|(sum_index, bucket)| {
+                        *sum_index = (start + usize::from(*bucket)) as u32
+                    });
                     narrow_columns.push((&bins[..], sum_index_by_bin));
                     continue;
                 }
@@ -301,7 +300,8 @@ fn add_columns<const WIDTH: usize, const COLUMNS: usize>(
         let (leaf_offset, value) = (usize::from(leaves[index]) * BUCKETS, values[index]);
         for column in 0..COLUMNS {
             add(
-                &mut sums[leaf_offset + columns[column].1[usize::from(bins[column][index])] as usize],
+                &mut sums
+                    [leaf_offset + columns[column].1[usize::from(bins[column][index])] as usize],
                 &value,
             );
         }

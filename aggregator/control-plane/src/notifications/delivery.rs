@@ -101,7 +101,8 @@ impl<'a> Delivery<'a> {
         to_mail.retain(|notification| {
             due.contains(&notification.id) && unix_now() - notification.at < GIVE_UP_SECONDS
         });
-        let is_mail_available = true; let status = mail_status(self.store, is_mail_available, member).await?;
+        let is_mail_available = true;
+        let status = mail_status(self.store, is_mail_available, member).await?;
         if let Some(address) = status.address.filter(|_| status.wants_mail && !to_mail.is_empty())
             && has_access(self.store, self.config, member).await?
         {

@@ -421,7 +421,8 @@ fn study_query_goes_only_to_approving_agencies() {
     assert!(prepare_under_study(&study).unwrap_err().to_string().contains("is about trains"));
     let query_with_one_approval = prepare_under_study(&approved(&["aa"])).unwrap();
     assert!(
-        query_with_one_approval.job(&query_with_one_approval.connected_agencies())
+        query_with_one_approval
+            .job(&query_with_one_approval.connected_agencies())
             .unwrap_err()
             .to_string()
             .contains("dl: it has not approved")

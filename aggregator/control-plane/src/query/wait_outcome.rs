@@ -31,7 +31,10 @@ impl WaitOutcome {
     ///
     /// # Errors
     /// If the job failed for a reason that omitting agencies cannot fix.
-    pub fn from_status(status: &JobStatus, has_stopped_waiting: bool) -> anyhow::Result<Option<Self>> {
+    pub fn from_status(
+        status: &JobStatus,
+        has_stopped_waiting: bool,
+    ) -> anyhow::Result<Option<Self>> {
         match status.state {
             JobState::Done => Ok(Some(Self::Done)),
             JobState::Failed => {
@@ -43,9 +46,9 @@ impl WaitOutcome {
                 let outcome = refused.or_else(timed_out);
                 outcome.map(Some).with_context(|| format!("no answer: {}", status.reason))
             }
-            JobState::Waiting | JobState::Training => {
-                Ok(MissingAgencies::from_status(status).filter(|_| has_stopped_waiting).map(Self::Missing))
-            }
+            JobState::Waiting | JobState::Training => Ok(MissingAgencies::from_status(status)
+                .filter(|_| has_stopped_waiting)
+                .map(Self::Missing)),
         }
     }
 

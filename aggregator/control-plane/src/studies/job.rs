@@ -86,7 +86,8 @@ pub async fn check_job(
     if let Some(only) = problems.pop() {
         return Err(only);
     }
-    let without_approval = spec.agencies.iter().filter(|agency| status.exclusion_reason(agency).is_some());
+    let without_approval =
+        spec.agencies.iter().filter(|agency| status.exclusion_reason(agency).is_some());
     let without_approval: Vec<&str> = without_approval.map(String::as_str).collect();
     let mut notes = uncovered_column_notes(view, spec, &status).await?;
     if spec.card.as_ref().is_some_and(|card| card.name_agencies) {

@@ -101,7 +101,11 @@ async fn invalid_study_is_refused_with_a_remedy() {
     let long = format!("agencies = [\"nih\", {}]\n{FILE}", agencies[1..].join(", "));
     let message = fixture.request_error(&long, ada).await;
     assert!(message.contains("name fewer agencies"), "{message}");
-    assert_eq!(fixture.store.study_changes().await.unwrap(), (0, 0), "no study was stored or ended");
+    assert_eq!(
+        fixture.store.study_changes().await.unwrap(),
+        (0, 0),
+        "no study was stored or ended"
+    );
 }
 
 #[tokio::test]

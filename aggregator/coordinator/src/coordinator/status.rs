@@ -67,7 +67,8 @@ impl Coordinator {
     /// Returns why the job is paused, or `None` during a key agreement or round, and after the end.
     pub fn pause(&self) -> Option<PauseReason> {
         let has_yet_to_accept = |m: &Member| !m.accepted && m.excluded.is_none();
-        let has_enough_agencies = || self.cohort().len() >= usize::from(self.job.plan().thresholds.u_min);
+        let has_enough_agencies =
+            || self.cohort().len() >= usize::from(self.job.plan().thresholds.u_min);
         Some(match &self.stage {
             Stage::Keying { .. } | Stage::Running(_) | Stage::Ended { .. } => return None,
             _ if self.halted.is_some() => PauseReason::Halted,
@@ -87,7 +88,8 @@ impl Coordinator {
                 let agencies = self.members_where(has_yet_to_accept);
                 // After a restart, connected agencies need a moment to answer the offer again.
                 let awaits_reply = |m: &Member| m.connected && m.deferral.is_none();
-                let all_await_reply = self.members.iter().all(|m| !has_yet_to_accept(m) || awaits_reply(m));
+                let all_await_reply =
+                    self.members.iter().all(|m| !has_yet_to_accept(m) || awaits_reply(m));
                 if all_await_reply && !agencies.is_empty() {
                     PauseReason::NotAccepted { agencies }
                 } else {

@@ -132,7 +132,10 @@ async fn query_without_a_study_gets_a_study_suggestion() {
         store_decision(&site, agency, "approved", 0, 99).await;
     }
     let suggestion_after_approval = suggestion(&ada, "").await;
-    assert!(suggestion_after_approval.contains(&format!("name=\"study\" value=\"{}\"", site.study)), "{suggestion_after_approval}");
+    assert!(
+        suggestion_after_approval.contains(&format!("name=\"study\" value=\"{}\"", site.study)),
+        "{suggestion_after_approval}"
+    );
     assert_eq!(suggestion(&ada, &site.study).await, "");
 
     let submitted = site.post("/ask", &ada, fields).await;

@@ -89,7 +89,8 @@ async fn no_page_reveals_a_project_to_a_non_member() {
         let [hidden_url, absent_url] =
             [hidden, absent].map(|name| address.replace(placeholder, name));
         let body = |answer: &str| answer.split_once("\r\n\r\n").unwrap().1.to_owned();
-        let (page, absent_page) = (site.get(&hidden_url, &eve).await, site.get(&absent_url, &eve).await);
+        let (page, absent_page) =
+            (site.get(&hidden_url, &eve).await, site.get(&absent_url, &eve).await);
         assert_eq!((status(&page), status(&absent_page)), (404, 404), "{hidden_url}: {page}");
         assert_eq!(body(&page).replace(hidden, absent), body(&absent_page), "{hidden_url}");
         assert!(
@@ -106,7 +107,9 @@ async fn no_page_reveals_a_project_to_a_non_member() {
     // These pages could mention the project indirectly: lists, a job that waits for a hidden job, and the form for a
     // query that has already run in the project.
     let query_form_url = pages::queries::ask::form_url(fixture::SQL) + "&project=none";
-    for address in ["/jobs", "/jobs?words=toy", "/jobs/open", "/studies", "/projects", &query_form_url] {
+    for address in
+        ["/jobs", "/jobs?words=toy", "/jobs/open", "/studies", "/projects", &query_form_url]
+    {
         let page = site.get(address, &eve).await;
         assert!(
             status(&page) == 200 && !reveals_project(&page, &site, &study),

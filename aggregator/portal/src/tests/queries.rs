@@ -35,7 +35,11 @@ async fn query_preview_shows_the_cost_and_submission_is_idempotent() {
     let answer_url = header(&submitted, "location").to_owned();
     assert!(status(&submitted) == 303 && answer_url.starts_with("/answers/query-"), "{submitted}");
     let twice = site.post("/ask", &ada, &fields(COUNT)).await;
-    assert_eq!(header(&twice, "location"), answer_url, "a double submission must create only one job");
+    assert_eq!(
+        header(&twice, "location"),
+        answer_url,
+        "a double submission must create only one job"
+    );
     assert_eq!(site.store.jobs().await.unwrap().len(), before + 1);
     let pending_page = site.get(&answer_url, &ada).await;
     assert!(pending_page.contains("No answer yet"), "{pending_page}");
@@ -166,7 +170,8 @@ async fn preview_and_answer_warn_of_mixed_measurement_units() {
 async fn invalid_evidence_gives_no_answer() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
-    let malformed_log_entry = Commit { log_entries: vec![(4, "{}".to_owned())], ..Commit::default() };
+    let malformed_log_entry =
+        Commit { log_entries: vec![(4, "{}".to_owned())], ..Commit::default() };
     site.store.commit(&site.answered_query, &malformed_log_entry).await.unwrap();
     let page = site.get(&format!("/answers/{}", site.answered_query), &ada).await;
     assert!(status(&page) == 409 && page.contains("NOT VERIFIED: rounds.jsonl: "), "{page}");

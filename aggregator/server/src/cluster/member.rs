@@ -56,7 +56,9 @@ impl Member {
         let (this_process, lease_cluster, lease_store) =
             (describe_process(), cluster.clone(), store.clone());
         let lease =
-            tokio::spawn(async move { lease_cluster.keep_lease(&lease_store, describe_process).await });
+            tokio::spawn(
+                async move { lease_cluster.keep_lease(&lease_store, describe_process).await },
+            );
         Ok(Self { cluster, relay, listener, process: this_process, store, lease })
     }
 

@@ -34,9 +34,13 @@ impl Hub {
         known: Option<LedgerMark>,
     ) -> bool {
         let connected_process = self.sessions.get(agency).and_then(|session| session.hello.process);
-        let (Some(connected_process), Some(process)) = (connected_process, hello.process) else { return false };
-        let is_longer =
-            hello.ledger.zip(known).is_some_and(|(reported, known)| reported.entries > known.entries);
+        let (Some(connected_process), Some(process)) = (connected_process, hello.process) else {
+            return false;
+        };
+        let is_longer = hello
+            .ledger
+            .zip(known)
+            .is_some_and(|(reported, known)| reported.entries > known.entries);
         connected_process != process
             && is_longer
             && self.duplicates.asked_to_compare.insert(agency.to_owned(), process) != Some(process)

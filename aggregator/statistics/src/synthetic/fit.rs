@@ -50,7 +50,8 @@ impl Mixture {
         let mut logits = initial_logits(counts, random);
         let zeros: Vec<Vec<PerClass>> =
             logits.iter().map(|bins| vec![[0.0; CLASSES]; bins.len()]).collect();
-        let (mut gradients, mut first_moments, mut second_moments) = (zeros.clone(), zeros.clone(), zeros.clone());
+        let (mut gradients, mut first_moments, mut second_moments) =
+            (zeros.clone(), zeros.clone(), zeros.clone());
         let mut model = Self { probabilities: zeros };
         let min_noise = counts.tables.iter().map(|table| table.noise).fold(f64::INFINITY, f64::min);
         let rows = counts.rows.max(counts.rows_noise).max(1.0);

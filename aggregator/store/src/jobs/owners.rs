@@ -118,7 +118,8 @@ impl Store {
              RETURNING term",
             self.pool.clock()
         );
-        let claim = query_scalar(claim).bind(process_name).bind(&ownership.job).bind(ownership.term);
+        let claim =
+            query_scalar(claim).bind(process_name).bind(&ownership.job).bind(ownership.term);
         let mut tx = self.pool.begin_with_row_locks().await?;
         let term = claim.fetch_optional(&mut tx).await?;
         tx.commit().await.map(|()| term)

@@ -59,7 +59,8 @@ pub fn wrap_to_width(text: &str, max_width: f64) -> Vec<String> {
         let is_last_allowed_line = lines.len() == MAX_LINES;
         match lines.last_mut() {
             Some(line)
-                if is_last_allowed_line || width(line) + character_width(' ') + width(word) <= max_width =>
+                if is_last_allowed_line
+                    || width(line) + character_width(' ') + width(word) <= max_width =>
             {
                 line.push(' ');
                 line.push_str(word);

@@ -108,7 +108,8 @@ impl Composition {
     /// The smallest epsilon in the window whose delta is at most `delta`; `None` if the window is too narrow to tell.
     fn epsilon_in(&self, window: &Window, theta: f64, step: f64, delta: f64) -> Option<f64> {
         let upper_tail_mass = self.mass_above(window.high, theta);
-        let infinite_loss_mass: f64 = self.0.iter().map(|(grid, count)| count * grid.infinity).sum();
+        let infinite_loss_mass: f64 =
+            self.0.iter().map(|(grid, count)| count * grid.infinity).sum();
         let mut previous_delta = upper_tail_mass + infinite_loss_mass;
         if upper_tail_mass > delta * 1e-4 || previous_delta >= delta {
             return None;

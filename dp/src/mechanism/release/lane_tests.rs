@@ -101,9 +101,13 @@ fn values_within_the_requested_room_are_not_clamped() {
             );
             let contributors = if apart { 1.0 } else { f64::from(cohort) };
             assert!(contributors * derived.clamp as f64 + derived.noise_tail < 2_147_483_648.0);
-            let (default_rdp, derived_rdp) = (default_release.rdp().unwrap(), derived.rdp().unwrap());
+            let (default_rdp, derived_rdp) =
+                (default_release.rdp().unwrap(), derived.rdp().unwrap());
             let mut costs = derived_rdp.values().iter().zip(default_rdp.values());
-            assert!(costs.all(|(derived_rdp, default_rdp)| *derived_rdp <= default_rdp * (1.0 + 1e-9)), "{cohort} {room}");
+            assert!(
+                costs.all(|(derived_rdp, default_rdp)| *derived_rdp <= default_rdp * (1.0 + 1e-9)),
+                "{cohort} {room}"
+            );
         }
     }
     let derive_with_room =

@@ -141,7 +141,9 @@ impl Release {
             _ => None,
         };
         let count_sensitivity = count_scale.map_or(0.0, |s| s / 2.0);
-        let combined_norm = (max_unit_norm * max_unit_norm + count_sensitivity * count_sensitivity).sqrt() * (1.0 + SLACK);
+        let combined_norm = (max_unit_norm * max_unit_norm + count_sensitivity * count_sensitivity)
+            .sqrt()
+            * (1.0 + SLACK);
         let worst_case = (combined_norm + rounding) * (1.0 + SLACK);
         let sensitivity = match p.compact {
             // Floating-point error in the product `scale * S` changes the input of stochastic rounding, so add it to

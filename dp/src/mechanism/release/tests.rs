@@ -302,7 +302,8 @@ fn compact_encoding_does_not_benefit_large_tables() {
     let (noise_at_one_million, large) =
         (noise(&derive(1 << 20)), [10, 20, 50].map(|millions| derive(millions * 1_000_000)));
     assert_eq!(large.each_ref().map(|r| r.lane_bits), [29, 30, 32]);
-    let [ten, twenty, fifty] = large.each_ref().map(|r| (100.0 * (noise(r) / noise_at_one_million - 1.0)).round());
+    let [ten, twenty, fifty] =
+        large.each_ref().map(|r| (100.0 * (noise(r) / noise_at_one_million - 1.0)).round());
     let sentence = format!(
         "{ten} % more noise at 10 million, {twenty} % at 20 million and {fifty} % at 50 million"
     );

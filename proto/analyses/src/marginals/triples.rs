@@ -34,7 +34,8 @@ pub(super) fn choose(
             strengths[a * column_count + b] = dependence(pair, bins[b]);
         }
     }
-    let pairs_of = |[a, b, c]: [usize; 3]| [a * column_count + b, a * column_count + c, b * column_count + c];
+    let pairs_of =
+        |[a, b, c]: [usize; 3]| [a * column_count + b, a * column_count + c, b * column_count + c];
     let cells_of =
         |triple: [usize; 3]| triple.iter().map(|&column| bins[column]).product::<usize>();
     let mut candidates = all_triples(column_count);
@@ -64,7 +65,9 @@ pub(super) fn choose(
 /// Lists all ascending triples of indices below `column_count`.
 pub(super) fn all_triples(column_count: usize) -> Vec<[usize; 3]> {
     (0..column_count)
-        .flat_map(|a| (a + 1..column_count).flat_map(move |b| (b + 1..column_count).map(move |c| [a, b, c])))
+        .flat_map(|a| {
+            (a + 1..column_count).flat_map(move |b| (b + 1..column_count).map(move |c| [a, b, c]))
+        })
         .collect()
 }
 

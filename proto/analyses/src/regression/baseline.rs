@@ -57,7 +57,8 @@ impl Baseline {
         let (mut widths, mut events, mut bins) = (vec![0.0], vec![0.0], Vec::new());
         let mut remaining = total;
         for counts in histogram {
-            let (interval_events, target_events) = (events[events.len() - 1], total / max_intervals as f64);
+            let (interval_events, target_events) =
+                (events[events.len() - 1], total / max_intervals as f64);
             // Start a new interval if the middle of this bin lies beyond the target event count, provided that the
             // current interval and the remaining bins each have more than half of that count.
             if interval_events + counts.events / 2.0 > target_events

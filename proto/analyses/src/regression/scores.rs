@@ -162,15 +162,21 @@ impl Scorer {
                 let expected = |k: usize| {
                     self.hazards[k] * if k == last { last_exposure } else { baseline.widths[k] }
                 };
-                let cumulative_hazard = (0..=last).map(expected).sum::<f64>().max(f64::MIN_POSITIVE);
+                let cumulative_hazard =
+                    (0..=last).map(expected).sum::<f64>().max(f64::MIN_POSITIVE);
                 let risk = weight * libm::exp(predictor.min(30.0));
                 let mean = &mut terms[term_count..];
                 (0..=last).for_each(|k| {
-                    add_scaled(mean, expected(k) / cumulative_hazard, self.whitened_intervals.row(k))
+                    add_scaled(
+                        mean,
+                        expected(k) / cumulative_hazard,
+                        self.whitened_intervals.row(k),
+                    )
                 });
                 add_scaled(&mut whitened[term_count..], 1.0, mean);
                 // The baseline's block of the information matrix is the end of the packed triangle.
-                let baseline_block_start = information.len().saturating_sub(triangle::length(mean.len()));
+                let baseline_block_start =
+                    information.len().saturating_sub(triangle::length(mean.len()));
                 for k in 0..=last {
                     scratch.copy_from_slice(self.whitened_intervals.row(k));
                     add_scaled(scratch, -1.0, mean);
@@ -216,7 +222,14 @@ fn mean_and_variance(family: Family, predictor: f64, observation: Observation) -
         Family::Logistic => {
             let smaller_odds = libm::exp(-predictor.abs());
             let larger_probability = 1.0 / (1.0 + smaller_odds);
-            (if predictor > 0.0 { larger_probability } else { smaller_odds * larger_probability }, smaller_odds * larger_probability * larger_probability)
+            (
+                if predictor > 0.0 {
+                    larger_probability
+                } else {
+                    smaller_odds * larger_probability
+                },
+                smaller_odds * larger_probability * larger_probability,
+            )
         }
         Family::Poisson | Family::Cox => {
             let mean = observation.duration * libm::exp(predictor.min(200.0));

@@ -107,7 +107,8 @@ fn fit_exactly(model: &Regression, rows: &[Row], rows_per_unit: u32) -> Result<F
 /// Draws rows in which `x` has the coefficient 0.5 (0.05 in the linear model), and `z` has no effect.
 fn draw_rows(family: Family, count: usize, random: &mut Random) -> Vec<Row> {
     let row = |_| {
-        let (x, z, uniform_draw) = (random.normal(), 1e6 + 1e-3 * random.normal(), random.uniform());
+        let (x, z, uniform_draw) =
+            (random.normal(), 1e6 + 1e-3 * random.normal(), random.uniform());
         match family {
             Family::Linear => [0.4 + 0.05 * x + 0.2 * uniform_draw, x, z, 1.0],
             Family::Logistic => {

@@ -93,10 +93,13 @@ fn compare(bins: &[Bin], source: &SumProperties) -> Comparison {
     let observed = mean(|bin| bin.hits).clamp(0.0, 1.0);
     // One more hit changes `observed - predicted` by (1 - p) / records, one more miss by -p / records, where p is the
     // bin's predicted probability.
-    let noise_variance_factor = mean(|bin| (1.0 - bin.predicted).powi(2) + bin.predicted.powi(2)) / records;
+    let noise_variance_factor =
+        mean(|bin| (1.0 - bin.predicted).powi(2) + bin.predicted.powi(2)) / records;
     let sampling_variance = Comparison::rate_variance(observed, records / source.weight);
     let binning_error_bound = mean(|bin| bin.records * bin.half_width).max(0.0);
-    let margin = z_score(1) * (sampling_variance + source.sigma.powi(2) * noise_variance_factor).sqrt() + binning_error_bound;
+    let margin = z_score(1)
+        * (sampling_variance + source.sigma.powi(2) * noise_variance_factor).sqrt()
+        + binning_error_bound;
     Comparison { records, predicted, observed, margin }
 }
 
@@ -131,7 +134,8 @@ fn binary_losses(counts: &Counts<'_>, source: &SumProperties) -> Option<LossComp
     let (model, bins) = (counts.log_loss(), counts.by_bin().0.len() as f64);
     // Squared derivatives of the loss difference with respect to one bin's counts of negative and of positive records,
     // omitting each derivative's factor `1 / records`.
-    let squared_derivatives = [negative_loss, positive_loss].map(|loss| (loss + model - constant).powi(2));
+    let squared_derivatives =
+        [negative_loss, positive_loss].map(|loss| (loss + model - constant).powi(2));
     let noise_variance_factor = LOSS_CAP.powi(2) + bins * squared_derivatives.iter().sum::<f64>();
     let margin = z_score(1) * source.sigma * noise_variance_factor.sqrt() / counts.records;
     Some(LossComparison { model, constant, margin })

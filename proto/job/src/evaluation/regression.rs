@@ -151,7 +151,8 @@ mod tests {
             },
         ];
         for source in sources_without_explained {
-            let regression_metrics = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap().misses.unwrap();
+            let regression_metrics =
+                EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap().misses.unwrap();
             assert_eq!(regression_metrics.explained, None);
         }
     }

@@ -47,7 +47,8 @@ impl Clipping {
 pub(crate) fn accounts_for_clipping(spec: &JobSpec, plan: &Plan) -> bool {
     let training = plan.main();
     let layer = spec.model.family().last_layer(spec.data.input_width());
-    let is_record_level_linear = layer.is_some_and(|layer| layer.is_whole) && training.unit == Unit::Record;
+    let is_record_level_linear =
+        layer.is_some_and(|layer| layer.is_whole) && training.unit == Unit::Record;
     is_record_level_linear && training.version.attribution_accounts_for_clipping()
 }
 

@@ -113,7 +113,8 @@ impl Rate {
             + low * low * true_negatives
             + high * high * true_positives)
             / records;
-        let sampling = (mean_squared_residual - value * value).max(0.0) * parameters.weight / records;
+        let sampling =
+            (mean_squared_residual - value * value).max(0.0) * parameters.weight / records;
         // Times `records`, the metric's derivative has the magnitude 1 for the sum of predictions, `1 + value` for each
         // of the two counts of positive records, and `|value|` for each of the two counts of negative records.
         let positive_derivative = 1.0 + value;

@@ -119,6 +119,9 @@ mod tests {
         let evaluated = job(&format!("{JOB}\n[evaluation]\nevery = 4\nkeep = \"best\"\n"));
         let (min_bytes, max_bytes) = evaluated.state_bytes();
         let initial_bytes = evaluated.initial_state().encode().len();
-        assert!(min_bytes < initial_bytes && initial_bytes < max_bytes, "{min_bytes} {initial_bytes} {max_bytes}");
+        assert!(
+            min_bytes < initial_bytes && initial_bytes < max_bytes,
+            "{min_bytes} {initial_bytes} {max_bytes}"
+        );
     }
 }

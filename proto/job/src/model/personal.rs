@@ -212,16 +212,23 @@ mod tests {
         let (full, plan) = (shared_job.plan(), personalised_job.plan());
         let personal = plan.personal.as_ref().unwrap();
         assert_eq!(personal.names(), ["layers.1.weight", "layers.1.bias"]);
-        let (parameter_count, personalised) = (full.layout.total(), personal.personalised().total());
+        let (parameter_count, personalised) =
+            (full.layout.total(), personal.personalised().total());
         assert_eq!((full.personal.as_ref(), personalised), (None, 5));
-        assert_eq!((plan.layout.total(), plan.full_layout()), (parameter_count - personalised, &full.layout));
+        assert_eq!(
+            (plan.layout.total(), plan.full_layout()),
+            (parameter_count - personalised, &full.layout)
+        );
         assert_eq!(plan.main().vector_len as usize, parameter_count - personalised);
         let state = personalised_job.initial_state();
         assert_eq!(
             (state.parameters.len(), state.momentum.len()),
             (parameter_count - personalised, parameter_count - personalised)
         );
-        assert!(ModelState::decode(&state.encode(), parameter_count, plan.numeric_features, 0, &[]).is_err());
+        assert!(
+            ModelState::decode(&state.encode(), parameter_count, plan.numeric_features, 0, &[])
+                .is_err()
+        );
         // The shared and the personalised tensors start with the same values as in a model that is not split.
         let seed = personalised_job.spec().training.seed;
         let joined =

@@ -172,7 +172,8 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
     let n = u16::try_from(n).map_err(|_| PlanError::Size("too many agencies".into()))?;
     let spec: &SecureAggregationSpec = &job.secure_aggregation;
     // A corrupt fraction of 1/n assumes one colluding agency.
-    let min_corrupt_fraction = if version.expects_a_colluder() { 1.0 / f64::from(n.max(1)) } else { 0.0 };
+    let min_corrupt_fraction =
+        if version.expects_a_colluder() { 1.0 / f64::from(n.max(1)) } else { 0.0 };
     let corrupt = spec.corrupt_fraction.max(min_corrupt_fraction);
     let needs_all = match job.privacy.mode {
         // An analysis combines the sums of its rounds, so they must all be over the same records.

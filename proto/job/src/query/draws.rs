@@ -12,7 +12,8 @@ const TAIL: f64 = 0.025;
 /// sampling). The interval of a single sum therefore has no Monte Carlo error, however the deviates are shuffled.
 pub(super) struct Draws {
     deviates: Vec<f64>,
-    rng_state: u64, }
+    rng_state: u64,
+}
 
 impl Draws {
     pub(super) fn new() -> Self {
@@ -34,7 +35,8 @@ impl Draws {
     /// Reshuffles the deviates and returns them.
     pub(super) fn shuffled(&mut self) -> &[f64] {
         for last in (1..self.deviates.len()).rev() {
-            self.deviates.swap(last, (splitmix64(&mut self.rng_state) % (last as u64 + 1)) as usize);
+            self.deviates
+                .swap(last, (splitmix64(&mut self.rng_state) % (last as u64 + 1)) as usize);
         }
         &self.deviates
     }
@@ -83,7 +85,8 @@ mod tests {
         assert!(((high - low) / 2.0 / 1.96 / 2.0_f64.sqrt() - 1.0).abs() < 0.1, "{low} {high}");
         assert!(
             percentile_interval(vec![1.0; 370]).is_none()
-                && percentile_interval(vec![1.0; 390]).is_some(), "an interval needs values from at least 380 of the 400 draws"
+                && percentile_interval(vec![1.0; 390]).is_some(),
+            "an interval needs values from at least 380 of the 400 draws"
         );
     }
 }

@@ -133,7 +133,8 @@ mod tests {
         // norm.
         let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() };
         assert_eq!(squared_norm(std::slice::from_ref(&mean)), 2);
-        let non_missing_count = Tally { moments: vec![moments(&["x"], &[[0, 0]])], ..Tally::default() };
+        let non_missing_count =
+            Tally { moments: vec![moments(&["x"], &[[0, 0]])], ..Tally::default() };
         assert_eq!(squared_norm(&[non_missing_count]), 1);
         // Each product is given by the powers of x and y: x, y, x^2, y^2 and xy.
         let all = [[1, 0], [0, 1], [2, 0], [0, 2], [1, 1]];

@@ -28,7 +28,9 @@ fn noise_by_version() -> Vec<[(JobPrivacy, f64); 2]> {
         assert_eq!(Version::known_for(&spec, &declared, false, 11), Version::WITH_LOSS_ACCOUNTANT);
         let noise_multiplier = |job: &JobPrivacy| job.main.release.parameters.noise_multiplier;
         let version_10_multiplier = noise_multiplier(&planned(10));
-        [11, 12].map(planned).map(|job| (job.clone(), noise_multiplier(&job) / version_10_multiplier))
+        [11, 12]
+            .map(planned)
+            .map(|job| (job.clone(), noise_multiplier(&job) / version_10_multiplier))
     };
     [stopping, states].map(compare_versions).into()
 }

@@ -83,7 +83,8 @@ fn libtorch_and_cuda_family_lists_match_the_trainers() {
         let (policy_name, trained_by) = (model.policy_name(), model.family().trained_by());
         let always_uses_libtorch = trained_by == TrainedBy::Libtorch;
         assert_eq!(LIBTORCH_FAMILIES.contains(&policy_name), always_uses_libtorch, "{model:?}");
-        let uses_libtorch_on_cuda = matches!(trained_by, TrainedBy::Images(_) | TrainedBy::Texts(_));
+        let uses_libtorch_on_cuda =
+            matches!(trained_by, TrainedBy::Images(_) | TrainedBy::Texts(_));
         assert_eq!(CUDA_FAMILIES.contains(&policy_name), uses_libtorch_on_cuda, "{model:?}");
     }
 }
@@ -217,7 +218,9 @@ fn encoder_without_a_label_needs_valid_masking_settings() {
         &base,
         "model.masking: adapters on a base model are trained on labels",
     );
-    let adapters = with_masking_and_lora.replace("masked = true", "").replace("masking = 0.15", base_only(&base));
+    let adapters = with_masking_and_lora
+        .replace("masked = true", "")
+        .replace("masking = 0.15", base_only(&base));
     let error = JobSpec::from_toml(&adapters).unwrap_err().to_string();
     assert!(
         error.contains("data.label: is missing: adapters are trained on labelled texts"),

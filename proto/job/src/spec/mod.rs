@@ -260,11 +260,13 @@ impl JobSpec {
         let model =
             require_section("model", is_default(&self.model)).and_then(|()| self.model.validate());
         let model = errors.check(model);
-        let is_model_valid_for_data = data && model && errors.check(self.model.validate_for(&self.data));
+        let is_model_valid_for_data =
+            data && model && errors.check(self.model.validate_for(&self.data));
         let training = require_section("training", is_default(&self.training));
         let training = errors.check(training.and_then(|()| self.training.validate()));
         let is_privacy_valid = errors.check(self.privacy.validate());
-        let is_local_training_valid = training && is_privacy_valid && errors.check(self.validate_local());
+        let is_local_training_valid =
+            training && is_privacy_valid && errors.check(self.validate_local());
         if is_model_valid_for_data && is_local_training_valid {
             errors.check(crate::model::personal::check(self));
         }

@@ -136,7 +136,9 @@ mod tests {
     #[test]
     fn version_12_features_are_rejected_in_older_manifests() {
         let plain = JobSpec::from_toml(JOB).unwrap();
-        let chosen_version = |spec: &JobSpec, newest_supported| Version::known_for(spec, &[1000; 5], false, newest_supported).number();
+        let chosen_version = |spec: &JobSpec, newest_supported| {
+            Version::known_for(spec, &[1000; 5], false, newest_supported).number()
+        };
         assert_eq!([11, 12].map(|version| chosen_version(&plain, version)), [11; 2]);
         let positive = "positive = \"1\", negative = \"0\"";
         assert!(JOB.contains(positive));

@@ -51,7 +51,8 @@ pub(super) fn statement(lineage: &Lineage, model_sha256: &str, released_at: &str
         json!({"name": name, "uri": uri})
     };
     let materials = lineage.datasets_in_model().map(dataset);
-    let materials: Vec<Value> = materials.chain(lineage.jobs().skip(1).map(earlier_model)).collect();
+    let materials: Vec<Value> =
+        materials.chain(lineage.jobs().skip(1).map(earlier_model)).collect();
     json!({
         "_type": "https://in-toto.io/Statement/v1",
         "subject": [{"name": MODEL, "digest": {"sha256": model_sha256}}],

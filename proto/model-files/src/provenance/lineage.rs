@@ -132,8 +132,13 @@ impl Lineage {
         predecessor: Option<Self>,
     ) -> Result<Self, ProvenanceError> {
         let (spec, manifest) = (job.spec(), job.manifest());
-        let expected_predecessor_hash = manifest.start.as_ref().map(|expected_predecessor_hash| expected_predecessor_hash.job.clone());
-        if expected_predecessor_hash != predecessor.as_ref().map(|predecessor| predecessor.job_hash.clone()) {
+        let expected_predecessor_hash = manifest
+            .start
+            .as_ref()
+            .map(|expected_predecessor_hash| expected_predecessor_hash.job.clone());
+        if expected_predecessor_hash
+            != predecessor.as_ref().map(|predecessor| predecessor.job_hash.clone())
+        {
             return Err(ProvenanceError::Predecessor(expected_predecessor_hash));
         }
         let mut stated: BTreeMap<String, Vec<VerifiedSource>> = BTreeMap::new();

@@ -191,7 +191,9 @@ impl NodeEpochKem {
         let mut previous_sender = None;
         for parcel in &message.parcels {
             let from = parcel.from;
-            if parcel.to != config.me || previous_sender.is_some_and(|previous_sender| previous_sender >= from) {
+            if parcel.to != config.me
+                || previous_sender.is_some_and(|previous_sender| previous_sender >= from)
+            {
                 return Err(Fault::aggregator("sent encapsulations twice or to the wrong node"));
             }
             previous_sender = Some(from);

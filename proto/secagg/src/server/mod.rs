@@ -124,7 +124,8 @@ impl ServerRound {
             match self.core.seen.get(&(from, message.kind())) {
                 Some(earlier) if *earlier == encoded => return Ok(out),
                 Some(earlier) => {
-                    let evidence = Evidence::Equivocation { first: earlier.clone(), second: encoded };
+                    let evidence =
+                        Evidence::Equivocation { first: earlier.clone(), second: encoded };
                     let why = format!("sent two different {} messages", message.kind());
                     let evidence = message.signed_statement().map(|_| evidence);
                     self.evict(from, Refusal { why, evidence }, &mut out);

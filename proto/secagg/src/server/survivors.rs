@@ -56,7 +56,11 @@ impl Phase for Acknowledging {
 
     fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
         let possible_acks = self.acks.len() + self.awaited(core).len();
-        Shortfall::check(AbortReason::TooFewAcks, possible_acks, core.config.roster.thresholds.quorum)
+        Shortfall::check(
+            AbortReason::TooFewAcks,
+            possible_acks,
+            core.config.roster.thresholds.quorum,
+        )
     }
 
     fn accept(

@@ -131,7 +131,9 @@ impl Accumulator {
             let (first_lane, mut lanes) = (range.start as u64, Lanes::zeros(bits, range.len()));
             lanes.add_packed(bits, 0, packed);
             match &mut lanes {
-                Lanes::Narrow(words) => mask::apply_all(masks, first_lane, words, NonZeroUsize::MIN),
+                Lanes::Narrow(words) => {
+                    mask::apply_all(masks, first_lane, words, NonZeroUsize::MIN)
+                }
                 Lanes::Wide(words) => mask::apply_all(masks, first_lane, words, NonZeroUsize::MIN),
             }
             packed.copy_from_slice(&lanes.pack(bits));

@@ -123,9 +123,11 @@ impl World {
         }
         if disk.attempt >= self.plan.max_attempts {
             let last_abort_reason = self.aggregator.aborts.values().last().cloned();
-            let last_abort_reason = last_abort_reason.unwrap_or_else(|| "the aggregator crashed".to_owned());
-            self.ending =
-                Some(Ending::Stopped(format!("round {round} has no attempt left: {last_abort_reason}")));
+            let last_abort_reason =
+                last_abort_reason.unwrap_or_else(|| "the aggregator crashed".to_owned());
+            self.ending = Some(Ending::Stopped(format!(
+                "round {round} has no attempt left: {last_abort_reason}"
+            )));
             return;
         }
         let connected = self.connected();

@@ -112,14 +112,18 @@ impl Checks {
                         .require(false, || format!("node {node} committed to an unknown context"));
                 };
                 let known = *self.context_by_attempt.entry((node, round_attempt)).or_insert(ctx);
-                self.require(known == ctx, || format!("node {node} opens two contexts for {round_attempt:?}"));
+                self.require(known == ctx, || {
+                    format!("node {node} opens two contexts for {round_attempt:?}")
+                });
             }
             NodeMessage::MaskedChunk(_) | NodeMessage::MaskedDone(_) => {
                 let round_attempt = self.attempts.get(&ctx).copied().unwrap_or_default();
                 self.uploads.insert((node, round_attempt));
                 let charged = charges.iter().filter(|charge| **charge == round_attempt).count();
                 self.require(charged == 1, || {
-                    format!("node {node} uploads in {round_attempt:?}, durably charged {charged} times")
+                    format!(
+                        "node {node} uploads in {round_attempt:?}, durably charged {charged} times"
+                    )
                 });
                 let uploads = self.uploads.iter().filter(|(who, _)| *who == node).count();
                 self.require(charges.len() >= uploads, || {

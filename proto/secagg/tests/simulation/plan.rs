@@ -185,7 +185,8 @@ fn random_complete_thresholds(rng: &mut ChaCha20Rng) -> Thresholds {
         let n = random_between(rng, 3, 9) as u16;
         let corrupt_fraction = [0.0, 0.1, 0.2][random_between(rng, 0, 2) as usize];
         let dropout_fraction = [0.0, 0.2, 0.34, 0.45][random_between(rng, 0, 3) as usize];
-        if let Ok(thresholds) = Thresholds::complete_graph(n, corrupt_fraction, dropout_fraction, 2) {
+        if let Ok(thresholds) = Thresholds::complete_graph(n, corrupt_fraction, dropout_fraction, 2)
+        {
             return thresholds;
         }
     }

@@ -379,7 +379,10 @@ fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
             "a share of a relay that was not accepted",
             bad_share(&holder_ready, &altered, &wrong_shares),
         ),
-        ("a wrong share of a framed holder", bad_share(&holder_ready, &incriminating_relay, &shares)),
+        (
+            "a wrong share of a framed holder",
+            bad_share(&holder_ready, &incriminating_relay, &shares),
+        ),
         ("a ready of another", bad_share(&ready, &relay, &wrong_shares)),
         ("a wrong share of its own", own_share(&holder_commit, &wrong_own)),
         ("a right share of its own", own_share(&holder_commit, &shares)),
@@ -393,7 +396,10 @@ fn evidence_cases(round: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
         ("too few shares", dealing(commit_frame.clone(), all_share_frames[..1].to_vec())),
         (
             "an altered relay",
-            Evidence::AlteredRelay { commit: commit_frame.clone(), relay: encode_server(altered.into()) },
+            Evidence::AlteredRelay {
+                commit: commit_frame.clone(),
+                relay: encode_server(altered.into()),
+            },
         ),
         (
             "an unaltered relay",

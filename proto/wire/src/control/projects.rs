@@ -35,7 +35,8 @@ impl TryFrom<v1::ChangeProjectRequest> for ProjectChange {
             all.into_iter().map(|member| Text::parse(field, member)).collect()
         };
         let (add, remove) = (members("project.add", m.add)?, members("project.remove", m.remove)?);
-        let (toml_bytes, has_members) = (m.project_toml.len(), !(add.is_empty() && remove.is_empty()));
+        let (toml_bytes, has_members) =
+            (m.project_toml.len(), !(add.is_empty() && remove.is_empty()));
         let is_named = !m.project.is_empty();
         let project = Text::parse("project.project", m.project)?;
         match (toml_bytes > 0, is_named, has_members, m.close) {

@@ -197,7 +197,8 @@ pub(super) fn fit(
     let (mut best, mut best_loss) = (initial.clone(), f64::INFINITY);
     let (mut parameters, mut stalled_passes) = (initial, 0);
     for pass in 0..recipe.passes() {
-        let source_groups = if cyclic { sources.chunks(1) } else { sources.chunks(sources.len().max(1)) };
+        let source_groups =
+            if cyclic { sources.chunks(1) } else { sources.chunks(sources.len().max(1)) };
         for source_group in source_groups {
             let group_records = source_group.iter().map(|source| source.rows.len()).sum();
             let settings = recipe

@@ -247,8 +247,9 @@ fn check_leak(
             // same target. Such a column is not a leak.
             let is_measurement =
                 column.is_nearly_numeric() && identifier.is_none() && !is_dense(column);
-            let most_values_have_one_person = column.values().filter(|value| value.persons == 1).count() * 2
-                > column.values().count();
+            let most_values_have_one_person =
+                column.values().filter(|value| value.persons == 1).count() * 2
+                    > column.values().count();
             if is_measurement || (context.threshold.counts_persons && most_values_have_one_person) {
                 return Ok(());
             }

@@ -139,12 +139,15 @@ fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kin
     }
     let numbers = Measurements::new(column, Some(TARGET_STRICTNESS));
     let numeric_kind = if are_counts(column, &numbers) { Kind::Count } else { Kind::Number };
-    let is_quantity =
-        numeric_kind == Kind::Count || !column.numbers.all_integers || distinct_number_count > FEW_NUMBERS;
+    let is_quantity = numeric_kind == Kind::Count
+        || !column.numbers.all_integers
+        || distinct_number_count > FEW_NUMBERS;
     let has_limit = column.words().any(|word| words::parse_limit(&word.text).is_some());
     // A stray word, such as a row of units or a spreadsheet error, is no evidence for the kind of target.
     let has_words = has_limit || column.words().any(|word| threshold.admits(word));
-    let ambiguity = if has_words && (is_quantity || (has_limit && distinct_number_count > FEW_NUMBERS / 2)) {
+    let ambiguity = if has_words
+        && (is_quantity || (has_limit && distinct_number_count > FEW_NUMBERS / 2))
+    {
         format!("Column {name:?} has {} among its numbers.", words::quote_values(column.words()))
     } else if !is_quantity {
         return Ok(Kind::Classes);

@@ -85,7 +85,10 @@ impl Canaries {
                 "canaries.repeats: each entry must be at most {max_records}, the job's limit on records per person"
             ));
         }
-        let rows = self.repeats.iter().try_fold(0usize, |total, repeat_count| total.checked_add(*repeat_count));
+        let rows = self
+            .repeats
+            .iter()
+            .try_fold(0usize, |total, repeat_count| total.checked_add(*repeat_count));
         let rows = rows.and_then(|rows| rows.checked_mul(self.count));
         match rows {
             Some(1..=MAX_PLANTED_ROWS) if !self.repeats.contains(&0) => Ok(()),

@@ -76,7 +76,8 @@ fn load(
             |names: &Vec<String>| names.iter().any(|name| column_key(name) == column_key(column));
         names.as_ref().is_none_or(has)
     };
-    let mut table = LabelledTable::new(table, &spec, exposure.filter(column_exists), retained_columns);
+    let mut table =
+        LabelledTable::new(table, &spec, exposure.filter(column_exists), retained_columns);
     let data = Dataset::read_table(&mut table, &spec, assets).map_err(explain)?;
     let observed = table.into_observations();
     let dropped_rows = observed.rows.saturating_sub(data.len() + observed.without_text.len());

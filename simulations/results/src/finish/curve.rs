@@ -48,6 +48,9 @@ impl CurveSchedule {
             (plan.schedule.training_rounds_in(completed), plan.schedule.training);
         let is_early = self.reduced_points.is_none() && EARLY_ROUNDS.contains(&trained_rounds);
         let interval = planned_rounds.div_ceil(self.reduced_points.unwrap_or(POINTS)).max(1);
-        has_new_model && (trained_rounds.is_multiple_of(interval) || is_early || trained_rounds == planned_rounds)
+        has_new_model
+            && (trained_rounds.is_multiple_of(interval)
+                || is_early
+                || trained_rounds == planned_rounds)
     }
 }

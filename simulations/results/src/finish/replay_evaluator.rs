@@ -138,7 +138,12 @@ impl<'a> ReplayEvaluator<'a> {
         let predictions = trainers::with_all_cores(|| {
             self.model_evaluator.predict(self.test, (parameters, normalisation))
         })?;
-        Ok(calibration::measure(replayed.job.spec(), (self.test, normalisation), &predictions, evaluation))
+        Ok(calibration::measure(
+            replayed.job.spec(),
+            (self.test, normalisation),
+            &predictions,
+            evaluation,
+        ))
     }
 
     /// Measures the feature effects of the released model, or their average over personalised models.

@@ -258,7 +258,8 @@ fn incidents(summary: &Summary, job_log: &JobLog) -> Vec<(u32, String)> {
 /// Renders a table with one row per agency.
 pub fn agencies(summary: &Summary) -> Markup {
     let single_agency_quality = summary.silo_quality();
-    let (has_models, has_baselines) = (!summary.silo_models.is_empty(), !single_agency_quality.is_empty());
+    let (has_models, has_baselines) =
+        (!summary.silo_models.is_empty(), !single_agency_quality.is_empty());
     let alone = format!("single-agency test {}", summary.metric_name());
     let columns = [
         (Text("agency"), true),

@@ -290,7 +290,10 @@ fn simulated_run_is_labelled_as_a_simulation() {
     let real = page(&example(), &example_job_log());
     assert!(!real.contains(simulation_warning) && real.contains("simulate verify --run RUN"));
     let simulated = page(&Summary { simulated: true, ..example() }, &example_job_log());
-    assert!(simulated.contains(simulation_warning) && simulated.contains("<pre>simulate verify .</pre>"));
+    assert!(
+        simulated.contains(simulation_warning)
+            && simulated.contains("<pre>simulate verify .</pre>")
+    );
 }
 
 #[test]

@@ -96,10 +96,16 @@ fn recompute(
     let mut derived = derived.into_released();
     derived.earlier.clone_from(&stated.earlier);
     for dataset in &mut derived.datasets {
-        let stated_in_release = stated.datasets.iter().find(|stated_in_release| stated_in_release.agency == dataset.agency);
-        let stated_in_release = stated_in_release.and_then(|stated_in_release| stated_in_release.withdrawn.clone());
-        if let Some(day) =
-            dataset.withdrawn.as_ref().filter(|_| dataset.rounds > 0 && dataset.withdrawn > stated_in_release)
+        let stated_in_release = stated
+            .datasets
+            .iter()
+            .find(|stated_in_release| stated_in_release.agency == dataset.agency);
+        let stated_in_release =
+            stated_in_release.and_then(|stated_in_release| stated_in_release.withdrawn.clone());
+        if let Some(day) = dataset
+            .withdrawn
+            .as_ref()
+            .filter(|_| dataset.rounds > 0 && dataset.withdrawn > stated_in_release)
         {
             verdict.findings.push(format!(
                 "{LINEAGE}: does not say that data in the model were withdrawn on {day}: the release predates the \

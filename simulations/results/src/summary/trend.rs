@@ -70,7 +70,11 @@ impl Convergence {
         Self::with_thresholds(curve, MIN_GAIN, MIN_GAIN)
     }
 
-    fn with_thresholds(curve: &[CurvePoint], min_relative_loss_decrease: f64, min_quality_gain: f64) -> Self {
+    fn with_thresholds(
+        curve: &[CurvePoint],
+        min_relative_loss_decrease: f64,
+        min_quality_gain: f64,
+    ) -> Self {
         let last = curve.last().map_or(0, |point| point.round);
         let tail_len = curve.iter().filter(|point| point.round > last / 2).count().max(MIN_POINTS);
         let Some(points) = curve.len().checked_sub(tail_len).and_then(|from| curve.get(from..))
@@ -86,8 +90,9 @@ impl Convergence {
             |p: &CurvePoint| Some((p.round, p.test_explained.or(p.test_auc).or(p.test_accuracy)?));
         // If any point has none of these three metrics, only the loss is tested.
         let metric: Option<Vec<_>> = points.iter().map(metric).collect();
-        let quality =
-            metric.and_then(|metric| significant_rise(&metric)).filter(|gain| *gain >= min_quality_gain);
+        let quality = metric
+            .and_then(|metric| significant_rise(&metric))
+            .filter(|gain| *gain >= min_quality_gain);
         let gain = loss_decrease.map(Gain::Loss).or(quality.map(Gain::Quality));
         gain.map_or(Self::Converged, Self::StillLearning)
     }

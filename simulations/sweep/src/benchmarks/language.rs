@@ -83,8 +83,11 @@ pub fn run(
         })?;
     let rows = results::rows(&runs);
     // A row's `mode` is the kind of run for a federation, and `none` for the pooled baseline.
-    let bits_per_character = |mode: &str| Some(rows.iter().find(|row| row.mode == mode)?.figure("bits")?.0);
-    let ratio = bits_per_character("federated").zip(bits_per_character("none")).map(|(federated, pooled)| federated / pooled);
+    let bits_per_character =
+        |mode: &str| Some(rows.iter().find(|row| row.mode == mode)?.figure("bits")?.0);
+    let ratio = bits_per_character("federated")
+        .zip(bits_per_character("none"))
+        .map(|(federated, pooled)| federated / pooled);
     let mut table = results::markdown(&rows, &runs);
     let rounds = |row: &results::Row| {
         Some(format!("{} ({})", runs.iter().find(|run| row.has(run))?.rounds, row.label()))

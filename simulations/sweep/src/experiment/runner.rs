@@ -83,7 +83,8 @@ impl<'a> Runner<'a> {
             DEFAULT_CURVE_POINTS
         };
         let points = experiment.curve.unwrap_or(DEFAULT_CURVE_POINTS);
-        let differs_from_legacy_curve = cell.method == TrainingMethod::Federated && points != legacy_points;
+        let differs_from_legacy_curve =
+            cell.method == TrainingMethod::Federated && points != legacy_points;
         let curve = differs_from_legacy_curve.then(|| format!("curve {points}"));
         // With the `sites` setting, personalised models are evaluated on each agency's own test table instead of the
         // common one. With numeric predictions, the cached run does not show which tables were used, so

@@ -220,7 +220,11 @@ impl Profile {
     pub fn missing_markers(&self) -> Option<&[u8]> {
         let markers_are_values =
             matches!(self.kind(), Kind::Texts { values: Some(_), numbers: None, days: None });
-        self.missing_markers.iter().min().filter(|_| self.has_blanks && markers_are_values).map(AsRef::as_ref)
+        self.missing_markers
+            .iter()
+            .min()
+            .filter(|_| self.has_blanks && markers_are_values)
+            .map(AsRef::as_ref)
     }
 
     /// Returns the currencies of the column's amounts, if there are several.

@@ -147,8 +147,12 @@ impl BatchMatcher {
             let holds = query_match.iter().zip(&table_match).map(passes_both_filters).collect();
             let (mut cells, (group_stride, band_stride)) = (groups.clone(), strides(table));
             match &table.bands {
-                Some(key) => apply_key(&mut cells, (group_stride, band_stride), (key, bands), columns),
-                None => cells.iter_mut().for_each(|cell| *cell = cell.wrapping_mul(group_stride as u32)),
+                Some(key) => {
+                    apply_key(&mut cells, (group_stride, band_stride), (key, bands), columns)
+                }
+                None => {
+                    cells.iter_mut().for_each(|cell| *cell = cell.wrapping_mul(group_stride as u32))
+                }
             }
             matches.push(BatchMatches {
                 table: matches.len(),

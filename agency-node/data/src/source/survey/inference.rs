@@ -298,7 +298,9 @@ fn date_order(counts: &Counts, ordered: u64) -> Result<Option<(usize, Order)>, U
     match (day_first + month_first + ambiguous, day_first.min(month_first)) {
         (0, _) => Ok((ordered > 0).then_some((separator_index, Order::Symmetric))),
         _ if is_rare(ordered, counts[Class::StandardDate]) => Ok(None),
-        (_, minority_order_count) if is_enough_evidence(minority_order_count, day_first + month_first) => {
+        (_, minority_order_count)
+            if is_enough_evidence(minority_order_count, day_first + month_first) =>
+        {
             Err(UnresolvedSetting::MixedDates(separator_index))
         }
         _ => Err(UnresolvedSetting::DateOrder(separator_index)),

@@ -264,7 +264,10 @@ fn exhaustion_says_how_many_rounds_or_how_much_noise_would_fit() {
     let fits = |cost: &JobCost| {
         new_ledger(&identity, 2.0).0.reserve("d", "a", cost, AT, &identity).is_ok()
     };
-    assert!(fits(&job(3.0, rounds + spare_attempts)) && !fits(&job(3.0, (rounds + spare_attempts) * 11 / 10)));
+    assert!(
+        fits(&job(3.0, rounds + spare_attempts))
+            && !fits(&job(3.0, (rounds + spare_attempts) * 11 / 10))
+    );
     assert!(fits(&job(noise, 300)) && !fits(&job(0.93 * noise, 300)));
 }
 

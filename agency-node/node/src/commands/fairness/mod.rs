@@ -157,8 +157,10 @@ fn record_effects(
         .context("no agency's effect on the gap can be distinguished from noise")?;
     let (mean, mut total_weight) = mean_and_weight;
     // The attribution round is the one whose sum contains per-agency values.
-    let attribution_plan = job.plan().releases().find(|attribution_plan| attribution_plan.operation.is_by_agency());
-    let sampling_rate = attribution_plan.map_or(1.0, |attribution_plan| attribution_plan.sampling_rate());
+    let attribution_plan =
+        job.plan().releases().find(|attribution_plan| attribution_plan.operation.is_by_agency());
+    let sampling_rate =
+        attribution_plan.map_or(1.0, |attribution_plan| attribution_plan.sampling_rate());
     let own_weight = sampling_rate * scores.iter().map(|influence| influence.weight).sum::<f64>();
     if !is_included {
         total_weight += own_weight;

@@ -270,7 +270,10 @@ async fn listed_query_summary_has_no_control_characters() {
         node_with_pending_job_from(&queries::QUERY_JOB.replace("\"1\"", "\"a\\u009b2Jb\"")).await;
     let rows = list_requests(&context(&dir).await, true).await.unwrap();
     let query_summary = rows[0].asks.as_ref().unwrap();
-    assert!(query_summary.starts_with("Of all rows, for each y (0, ") && query_summary.contains("number of rows"));
+    assert!(
+        query_summary.starts_with("Of all rows, for each y (0, ")
+            && query_summary.contains("number of rows")
+    );
     assert!(!query_summary.contains(char::is_control), "{query_summary:?}");
     let (_root, dir, _) = node_with_pending_job().await;
     assert_eq!(list_requests(&context(&dir).await, true).await.unwrap()[0].asks, None);

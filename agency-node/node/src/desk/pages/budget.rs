@@ -173,8 +173,8 @@ mod tests {
             share: epsilon / 8.0,
         };
         let spendings = [spending("noiseless", 0.0), spending("noisy", 2.0)];
-        let table =
-            jobs_table(&spendings, &BTreeMap::new(), &["noiseless".to_owned()].into()).into_string();
+        let table = jobs_table(&spendings, &BTreeMap::new(), &["noiseless".to_owned()].into())
+            .into_string();
         assert!(table.contains(">no bound</td>") && table.contains(">2.000</td>"), "{table}");
         assert!(!table.contains("0.000") && table.contains(">25.0 %</td>"), "{table}");
     }

@@ -218,10 +218,31 @@ mod tests {
                 attention_section(&idle_daemon, &Err(anyhow::anyhow!("disk full")), None),
                 "disk full",
             ),
-            (render_with_change(|overview_to_change| overview_to_change.datasets.clear()).await, "no dataset is registered"),
-            (render_with_change(|overview_to_change| overview_to_change.datasets[0].budget.as_mut().unwrap().left = 0.0).await, "used up"),
-            (render_with_change(|overview_to_change| overview_to_change.clock_problem = Some("the clock".into())).await, "the clock"),
-            (render_with_change(|overview_to_change| overview_to_change.policy_problem = Some("none".into())).await, "no job can run here"),
+            (
+                render_with_change(|overview_to_change| overview_to_change.datasets.clear()).await,
+                "no dataset is registered",
+            ),
+            (
+                render_with_change(|overview_to_change| {
+                    overview_to_change.datasets[0].budget.as_mut().unwrap().left = 0.0
+                })
+                .await,
+                "used up",
+            ),
+            (
+                render_with_change(|overview_to_change| {
+                    overview_to_change.clock_problem = Some("the clock".into())
+                })
+                .await,
+                "the clock",
+            ),
+            (
+                render_with_change(|overview_to_change| {
+                    overview_to_change.policy_problem = Some("none".into())
+                })
+                .await,
+                "no job can run here",
+            ),
         ];
         let study = offer(&dir, |_| {}).await;
         assert!(render_attention(&dir).await.contains(&link("awaiting decision", &study)));
@@ -230,7 +251,10 @@ mod tests {
         pages.push((render_with_change(|_| {}).await, "dataset d: "));
         for (page, expected_text) in pages {
             let page = page.into_string();
-            assert!(page.contains(expected_text) && !page.contains("Nothing."), "{expected_text}: {page}");
+            assert!(
+                page.contains(expected_text) && !page.contains("Nothing."),
+                "{expected_text}: {page}"
+            );
         }
     }
 }

@@ -222,6 +222,9 @@ mod tests {
         assert_eq!(hashes(&storage).await, ["a", "b", "c", "d"]);
         offer(&storage, "e", "2026-02-01", "2026-01-03T00:00:00Z").await;
         assert_eq!(hashes(&storage).await, ["b", "d", "e"]);
-        assert!(storage.consent().await.unwrap().studies.is_empty(), "the placeholder text that `offer` stores is not a valid study");
+        assert!(
+            storage.consent().await.unwrap().studies.is_empty(),
+            "the placeholder text that `offer` stores is not a valid study"
+        );
     }
 }

@@ -109,8 +109,8 @@ impl PretrainedDecoder {
             // Argmax is slow, and is needed only where the target's logit equals the maximum.
             let mut is_argmax = Vec::with_capacity(positions.len());
             for (row, target) in targets.iter().enumerate() {
-                let may_be_argmax =
-                    (chunk_start..chunk_start + size).contains(target) && target_logits[row] == max_logits[row];
+                let may_be_argmax = (chunk_start..chunk_start + size).contains(target)
+                    && target_logits[row] == max_logits[row];
                 let argmax =
                     || logits.f_select(0, row as i64)?.f_argmax(0, false)?.f_int64_value(&[]);
                 is_argmax.push(may_be_argmax && chunk_start + argmax()? == *target);

@@ -45,7 +45,8 @@ fn bfloat16_weight_storage_gives_identical_logits() {
     assert_eq!(logits(&mixed, &decoder), mixed_precision_logits);
     assert!(bytes(&mixed) < before * 6 / 10, "{} of {before}", bytes(&mixed));
     let largest = exact.iter().map(|v| v.abs()).fold(0.0, f32::max);
-    let max_error = exact.iter().zip(&mixed_precision_logits).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
+    let max_error =
+        exact.iter().zip(&mixed_precision_logits).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
     assert!(max_error > 0.0 && max_error < 0.05 * largest, "{max_error} of {largest}");
 }
 

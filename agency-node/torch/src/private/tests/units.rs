@@ -26,7 +26,8 @@ fn every_operation_sums_a_persons_rows_before_clipping() {
         Ok(sine_loss(&image) + sine_loss(&words))
     });
     let inputs = [values(&[8, 1, 4, 4], 2, kind), indices(&[8, 3], 5, 3)];
-    let (rows_per_person, microbatch_sizes) = ([1, 3, 2, 1, 1], [8, 3, 2]); assert_matches_naive_by_person(&network, &p, &inputs, &rows_per_person, &microbatch_sizes);
+    let (rows_per_person, microbatch_sizes) = ([1, 3, 2, 1, 1], [8, 3, 2]);
+    assert_matches_naive_by_person(&network, &p, &inputs, &rows_per_person, &microbatch_sizes);
 }
 
 fn classifier() -> (Parameters, models::EmbeddingClassifier, [Tensor; 2]) {

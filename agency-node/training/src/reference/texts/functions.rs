@@ -329,7 +329,8 @@ impl Norm {
                 let (column_mask, _) = S::as_simd_f32s(self.column_mask.lanes(panel, 0));
                 for part in 0..derivatives.len() {
                     let derivative = simd.sub_f32s(derivatives[part], mean);
-                    let derivative = simd.mul_add_e_f32s(normalised[part], negated_mean_product, derivative);
+                    let derivative =
+                        simd.mul_add_e_f32s(normalised[part], negated_mean_product, derivative);
                     derivatives[part] =
                         simd.mul_f32s(simd.mul_f32s(derivative, inverse_std), column_mask[part]);
                 }

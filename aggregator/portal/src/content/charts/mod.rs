@@ -120,7 +120,8 @@ fn axis<'a>(query: &QuerySpec, answer: &Answer, groupings: &'a [Grouping<'a>]) -
     let first_sort_key = query.answer.order.first();
     // Two kinds of query get no axis: a ranking, which sorts by an aggregate, and a query that omits a grouping key
     // from its output, because one axis position would then have several values.
-    let is_ranking = first_sort_key.is_some_and(|order| !matches!(order.formula, Formula::Group(_)));
+    let is_ranking =
+        first_sort_key.is_some_and(|order| !matches!(order.formula, Formula::Group(_)));
     if is_ranking || groupings.len() < query.groups.len() {
         return None;
     }
@@ -179,10 +180,14 @@ fn label_marks(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'
     };
     let mark = |row: &Vec<AnswerValue>| {
         let is_unambiguous = axis.is_some() || groupings.len() == 1;
-        let group =
-            if is_unambiguous { group_label(row, main_grouping) } else { qualified_label(row, main_grouping) };
+        let group = if is_unambiguous {
+            group_label(row, main_grouping)
+        } else {
+            qualified_label(row, main_grouping)
+        };
         let is_others = row.get(main_grouping.index) == Some(&AnswerValue::Group(Label::Others));
-        let rest = groupings.iter().filter(|grouping| grouping.index != main_grouping.index && !is_others);
+        let rest =
+            groupings.iter().filter(|grouping| grouping.index != main_grouping.index && !is_others);
         let series =
             rest.map(|grouping| qualified_label(row, grouping)).collect::<Vec<_>>().join(", ");
         let position = axis.and_then(|(_, positions)| positions.get(&group).copied());

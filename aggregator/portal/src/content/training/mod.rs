@@ -147,7 +147,9 @@ fn non_blank(text: &str) -> Option<&str> {
 fn attribute_to_field(field: &'static str) -> impl Fn(OperationError) -> PortalError {
     move |error| match error {
         OperationError::Store(_) => error.into(),
-        OperationError::InvalidField { field: invalid_field, problem, .. } if invalid_field == field => {
+        OperationError::InvalidField { field: invalid_field, problem, .. }
+            if invalid_field == field =>
+        {
             FieldError::new(field, problem).into()
         }
         other => FieldError::new(field, other.to_string()).into(),

@@ -116,8 +116,9 @@ pub fn agencies(names: &[String], job: &JobStatus, metrics: Option<&JobMetrics>)
     let row = |(name, status): &(&String, Option<(Tone, String)>)| {
         let rounds_contributed =
             metrics.map(|metrics| metrics.rounds_by_agency.get(*name).copied().unwrap_or(0));
-        let rounds_contributed =
-            rounds_contributed.map(|rounds_contributed| format!("{rounds_contributed} of {rounds}")).unwrap_or_default();
+        let rounds_contributed = rounds_contributed
+            .map(|rounds_contributed| format!("{rounds_contributed} of {rounds}"))
+            .unwrap_or_default();
         let mut cells = vec![nowrap(name)];
         cells.extend((rounds > 0).then(|| html! { (rounds_contributed) }));
         cells.push(status.as_ref().map(|(tone, label)| badge(*tone, label)).unwrap_or_default());

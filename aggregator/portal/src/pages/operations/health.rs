@@ -158,8 +158,9 @@ pub fn versions(state: &Operations) -> Markup {
         ("connected nodes".to_owned(), format!("{version} at {agencies}"))
     }));
     let lines: Vec<_> = lines.iter().map(|(what, version)| (what.as_str(), version)).collect();
-    let is_older =
-        |agency: &&AgencyState| agency.manifest_version.is_some_and(|node_version| node_version < MANIFEST_VERSION);
+    let is_older = |agency: &&AgencyState| {
+        agency.manifest_version.is_some_and(|node_version| node_version < MANIFEST_VERSION)
+    };
     let older = state.agencies.iter().filter(is_older).map(|agency| agency.report.agency.as_str());
     html! {
         section {

@@ -90,8 +90,9 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
 /// As [`page`], and if the user's queue quota is reached.
 pub async fn submit(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, ErrorPage> {
     let submission = run_throttled(async move {
-        let RepeatedQuery { query: prepared_query, reuse, is_waiting: earlier_job_is_waiting, .. } =
-            RepeatedQuery::load(&visitor.view(), &id).await?;
+        let RepeatedQuery {
+            query: prepared_query, reuse, is_waiting: earlier_job_is_waiting, ..
+        } = RepeatedQuery::load(&visitor.view(), &id).await?;
         let job = query_form::submit_query(&visitor, prepared_query, reuse).await?;
         if earlier_job_is_waiting && job != id {
             let (owner, actor) = (required_owner(visitor.require_member()?.0), visitor.actor()?);

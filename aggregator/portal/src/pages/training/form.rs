@@ -137,7 +137,11 @@ fn preselect(choices: &mut Choices, columns: &[(&str, &ColumnCard)], studies: &[
         status.study.operations.contains(&Operation::MAIN)
             && !status.approved().is_empty()
             && (project.is_empty()
-                || status.study.project.as_deref().is_none_or(|study_project| study_project == project))
+                || status
+                    .study
+                    .project
+                    .as_deref()
+                    .is_none_or(|study_project| study_project == project))
     };
     let study = studies.iter().filter(fits).max_by_key(|status| status.approved().len());
     let allowed = study.map(|status| status.study.columns.as_slice()).unwrap_or_default();
@@ -230,7 +234,8 @@ impl Form<'_> {
             }
         };
         let labels: Vec<String> = self.columns.iter().map(label).collect();
-        let is_ticked = |name: &str| self.choices.values("columns").any(|ticked_column| ticked_column == name);
+        let is_ticked =
+            |name: &str| self.choices.values("columns").any(|ticked_column| ticked_column == name);
         let features = self.columns.iter().zip(&labels);
         let features: Vec<_> =
             features.map(|((name, _), label)| (*name, label.as_str(), is_ticked(name))).collect();

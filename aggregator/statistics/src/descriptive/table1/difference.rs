@@ -44,7 +44,9 @@ pub(super) fn compare_means(group: &Moments, reference: &Moments) -> Difference 
         let noise_effects = moments.mean_noise.iter().zip(moments.variance_noise);
         noise_variance += noise_effects
             .map(|(effect_on_mean, effect_on_variance)| {
-                (sign * effect_on_mean / pooled_variance.sqrt() + variance_derivative * effect_on_variance).powi(2)
+                (sign * effect_on_mean / pooled_variance.sqrt()
+                    + variance_derivative * effect_on_variance)
+                    .powi(2)
             })
             .sum::<f64>();
     }

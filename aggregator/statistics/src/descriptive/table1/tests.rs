@@ -154,7 +154,10 @@ fn the_interval_of_a_difference_allows_for_heavy_tails() {
             let rows: Vec<Row> = (0..4000).map(row).collect();
             let report =
                 analyse(&format!("--by arm --columns time{weight}"), &rows, noise, &mut random);
-            covered += u32::from(covers(&report.unwrap().json["differences"][0], true_standardised_difference));
+            covered += u32::from(covers(
+                &report.unwrap().json["differences"][0],
+                true_standardised_difference,
+            ));
         }
         assert!((273..=296).contains(&covered), "noise {noise}{weight}: {covered} of 300");
     }

@@ -248,7 +248,8 @@ mod tests {
     fn jump_excess_bounds_contain_the_numerical_integral() {
         for epsilon in [-1.0, 0.0, 0.7, 2.5] {
             let gaussian_curve = |e: f64| hockey_stick(0.8_f64.sqrt(), e).high;
-            let exact = mean_over_jump(3.0, |loss| gaussian_curve(epsilon - loss)) - gaussian_curve(epsilon);
+            let exact = mean_over_jump(3.0, |loss| gaussian_curve(epsilon - loss))
+                - gaussian_curve(epsilon);
             let profile = PrivacyProfile::new(&LIMIT, 0.8);
             let Bounds { low, high } =
                 profile.jump_excess_bounds(&Tails::new(profile.mu, epsilon), epsilon);

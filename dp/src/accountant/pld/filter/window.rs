@@ -45,8 +45,9 @@ impl Window {
         let points_above_grid = (-pld.first).max(0);
         let (first_value, last_value) = (values.first().copied(), values.last().copied());
         let chord_drop = 1.0 - first_value.unwrap_or(1.0).min(1.0);
-        let chord =
-            (1..=points_below_grid).rev().map(|distance| 1.0 - chord_drop * exp(-(distance as f64) * self.step));
+        let chord = (1..=points_below_grid)
+            .rev()
+            .map(|distance| 1.0 - chord_drop * exp(-(distance as f64) * self.step));
         let upper_padding = (0..points_above_grid).map(|_| last_value.unwrap_or(1.0));
         let padded: Vec<f64> = chord.chain(values.iter().copied()).chain(upper_padding).collect();
         let mut sums = vec![pld.infinity; values.len()];
@@ -130,7 +131,9 @@ mod tests {
             let limit_curve = window.curve(|epsilon| limit_profile.at(epsilon));
             let scaled =
                 |factor: f64| window.curve(|epsilon| lower_profile.at(epsilon).low * factor);
-            let below = |factor, limit_floor| window.stays_below(&scaled(factor), &limit_curve, limit_floor);
+            let below = |factor, limit_floor| {
+                window.stays_below(&scaled(factor), &limit_curve, limit_floor)
+            };
             // The curve is below the limit at the grid points, but its chords are not.
             assert!(!below(1.0, 0.4e-6), "{step}");
             // On a coarser grid the chords lie further above the curve, so the curve must be scaled down more to pass.

@@ -234,14 +234,17 @@ impl Newton {
         };
         // At this clip norm, the noise equals the sampling error.
         let break_even = (self.units * self.dispersion).sqrt() / self.pooled_score_noise();
-        self.clip_norm =
-            self.clip_norm.max(1.2 * last_bin_end).max((1.1 * break_even).min(wide_margin * last_bin_end));
+        self.clip_norm = self
+            .clip_norm
+            .max(1.2 * last_bin_end)
+            .max((1.1 * break_even).min(wide_margin * last_bin_end));
         if self.family == Family::Linear {
             // If the outcome's bounds admit scores of over three times the clip norm, clipping ten such records can
             // bias a coefficient by a standard error. The noisy histogram cannot rule them out, so raise the clip
             // norm: the confidence intervals become wider but keep their coverage.
             let norm_at_bound = self.size().sqrt() * self.outcome_reach;
-            let conservative_norm = (1.8 * break_even).min(2.3 * last_bin_end).min(norm_at_bound / 3.0);
+            let conservative_norm =
+                (1.8 * break_even).min(2.3 * last_bin_end).min(norm_at_bound / 3.0);
             self.clip_norm = self.clip_norm.max(conservative_norm);
         }
         if let Some(tail) = tail.filter(|_| self.is_dispersed) {
@@ -263,7 +266,8 @@ impl Newton {
         // 200 increases of 5 % can raise the clip norm by a factor of 17,000, which only corrupt sums require.
         for _ in 0..200 {
             self.clipped_excess = tail.excess(self.clip_norm);
-            let standard_error = self.pooled_score_noise() * libm::hypot(self.clip_norm, break_even);
+            let standard_error =
+                self.pooled_score_noise() * libm::hypot(self.clip_norm, break_even);
             if self.clipped_excess <= MAX_CLIPPING_BIAS * standard_error {
                 break;
             }

@@ -158,12 +158,14 @@ impl Direction {
             / ((1.0 - self.holdout) * self.gap.smaller_group_size())
             / SECONDARY_WEIGHT;
         let gradient: Vec<f64> = gradient.iter().map(|value| value * gradient_scale).collect();
-        let ridge_for_noise = sigma / PRIMARY_WEIGHT * ((2.0 * self.width as f64).sqrt() + RIDGE_MARGIN);
+        let ridge_for_noise =
+            sigma / PRIMARY_WEIGHT * ((2.0 * self.width as f64).sqrt() + RIDGE_MARGIN);
         let mut ridge = ridge_for_noise.max(MIN_RIDGE * trace);
         let bound_factor = self.clipping.map_or(MAX_SCORE, |clipping| clipping.max_score());
         for _ in 0..=MAX_RIDGE_DOUBLINGS {
             if let Some(direction) = solve_refined(&matrix, ridge, &gradient) {
-                let direction_dot_gradient: f64 = direction.iter().zip(&gradient).map(|(d, g)| d * g).sum();
+                let direction_dot_gradient: f64 =
+                    direction.iter().zip(&gradient).map(|(d, g)| d * g).sum();
                 let max_score = bound_factor * (direction_dot_gradient / trace).sqrt();
                 return (max_score.is_finite() && max_score > 0.0)
                     .then_some(Influence { direction, max_score });
@@ -181,7 +183,13 @@ fn solve_refined(matrix: &[Vec<f64>], ridge: f64, rhs: &[f64]) -> Option<Vec<f64
     let solution = factor.solve(rhs)?;
     let residual = rhs.iter().zip(product(matrix, &solution)).map(|(rhs, product)| rhs - product);
     let correction = factor.solve(&residual.collect::<Vec<f64>>())?;
-    Some(solution.iter().zip(correction).map(|(solution, correction)| solution + correction).collect())
+    Some(
+        solution
+            .iter()
+            .zip(correction)
+            .map(|(solution, correction)| solution + correction)
+            .collect(),
+    )
 }
 
 /// Returns the number of last-layer inputs plus 1; `None` if the family does not expose that layer.

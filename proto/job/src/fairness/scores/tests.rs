@@ -33,14 +33,16 @@ fn predict(model: &Model, x: &[f32; 3]) -> f64 {
 fn train_model<'a>(records: impl Iterator<Item = &'a Record> + Clone, clip_norm: f64) -> Model {
     let mut model = [0.0; 4];
     for _ in 0..12 {
-        let (mut hessian_upper_triangle, mut gradient) = ([4, 3, 2, 1].map(|n| vec![0.0; n]), [0.0; 4]);
+        let (mut hessian_upper_triangle, mut gradient) =
+            ([4, 3, 2, 1].map(|n| vec![0.0; n]), [0.0; 4]);
         for record in records.clone() {
             let p = predict(&model, &record.x);
             let [a, b, c] = record.x.map(f64::from);
             let x = [a, b, c, 1.0];
             let error = p - f64::from(u8::from(record.label));
             let gradient_norm = x.iter().map(|v| v * v).sum::<f64>().sqrt() * error.abs();
-            let error = if gradient_norm > clip_norm { error * clip_norm / gradient_norm } else { error };
+            let error =
+                if gradient_norm > clip_norm { error * clip_norm / gradient_norm } else { error };
             for (i, row) in hessian_upper_triangle.iter_mut().enumerate() {
                 gradient[i] += x[i] * error;
                 row.iter_mut()
@@ -48,7 +50,8 @@ fn train_model<'a>(records: impl Iterator<Item = &'a Record> + Clone, clip_norm:
                     .for_each(|(to, other)| *to += p * (1.0 - p) * x[i] * other);
             }
         }
-        let step = Cholesky::factorise(&hessian_upper_triangle, 1e-3).unwrap().solve(&gradient).unwrap();
+        let step =
+            Cholesky::factorise(&hessian_upper_triangle, 1e-3).unwrap().solve(&gradient).unwrap();
         model.iter_mut().zip(step).for_each(|(to, step)| *to -= step);
     }
     model

@@ -47,8 +47,8 @@ fn invalid_fairness_settings_give_specific_errors() {
     }
     let (with_unused_groups, _) = fairness_job.split_once("[fairness]").unwrap();
     assert_rejected(with_unused_groups, "the groups are unused");
-    let with_empty_gate =
-        fairness_job.replace("{ metric = \"true_positive_rate\", by = \"sex\", difference = 0.1 }", "");
+    let with_empty_gate = fairness_job
+        .replace("{ metric = \"true_positive_rate\", by = \"sex\", difference = 0.1 }", "");
     assert_rejected(&with_empty_gate, "fairness.gate");
 }
 

@@ -241,7 +241,8 @@ mod tests {
             );
             // The terms are the embedding, two blocks and the final normalisation. A block has four 8 x 8 attention
             // matrices, three 8 x 12 feed-forward matrices and two normalisation layers.
-            let expected = 13 * 8 + 2 * (4 * 64 + 3 * 96 + 2 * tensors_per_norm * 8) + tensors_per_norm * 8;
+            let expected =
+                13 * 8 + 2 * (4 * 64 + 3 * 96 + 2 * tensors_per_norm * 8) + tensors_per_norm * 8;
             assert_eq!(layout.total(), expected);
             assert_eq!(model.parameters(17, 13), Some(expected as u64));
             let values = layout.initial_parameters(1);

@@ -92,8 +92,19 @@ fn usual_networks_have_the_shapes_of_pytorch() {
     let (parameters, digits) = shapes(DIGITS);
     let first_conv_shape = vec![1, 32, 28, 28];
     let second_conv_shape = vec![1, 64, 14, 14];
-    assert_eq!(digits[..4], [vec![1, 1, 28, 28], first_conv_shape.clone(), first_conv_shape.clone(), first_conv_shape]);
-    assert_eq!(digits[4..8], [vec![1, 32, 14, 14], second_conv_shape.clone(), second_conv_shape.clone(), second_conv_shape]);
+    assert_eq!(
+        digits[..4],
+        [vec![1, 1, 28, 28], first_conv_shape.clone(), first_conv_shape.clone(), first_conv_shape]
+    );
+    assert_eq!(
+        digits[4..8],
+        [
+            vec![1, 32, 14, 14],
+            second_conv_shape.clone(),
+            second_conv_shape.clone(),
+            second_conv_shape
+        ]
+    );
     assert_eq!(digits[8..], [vec![1, 64, 1, 1], vec![1, 64], vec![1, 64], vec![1, 10]]);
     assert_eq!(parameters, 19_658);
 

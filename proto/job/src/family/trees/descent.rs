@@ -75,7 +75,8 @@ impl ForestGrower {
                 let split = self.shape.candidate(candidate_index).start + 3 * (depth - 1 - level);
                 let offset = self.shape.feature_stats().start
                     + FEATURE_STATS_LEN * parameters[split] as usize;
-                let summed_gain: f64 = sums.iter().map(|sum| sum * sum / (noise * noise) - 1.0).sum();
+                let summed_gain: f64 =
+                    sums.iter().map(|sum| sum * sum / (noise * noise) - 1.0).sum();
                 // A feature's two statistics are the number of its evaluated splits and their total gain.
                 parameters[offset] += 1.0;
                 parameters[offset + 1] += (summed_gain / outputs as f64) as f32;

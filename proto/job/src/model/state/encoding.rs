@@ -74,7 +74,12 @@ impl ModelState {
         let second_moment_or_control = self.second_moment.as_deref().or(self.control.as_deref());
         let best = self.evaluations.as_ref().and_then(|evaluations| evaluations.best.as_ref());
         let best = best.map(|best| best.parameters.as_slice());
-        [&self.parameters, &self.momentum, second_moment_or_control.unwrap_or_default(), best.unwrap_or_default()]
+        [
+            &self.parameters,
+            &self.momentum,
+            second_moment_or_control.unwrap_or_default(),
+            best.unwrap_or_default(),
+        ]
     }
 
     fn size(&self, header: &[u8], short: &[u8]) -> usize {

@@ -73,7 +73,11 @@ fn momentum_is_the_default_only_without_noise() {
             JobSpec::from_toml(text).unwrap().with_resolved_defaults(&[20_000; 5]).training;
         (training.momentum, training.learning_rate)
     };
-    assert_eq!(momentum_and_rate(&noiseless), (0.9, 1.0), "equivalent to a learning rate of 10 without momentum");
+    assert_eq!(
+        momentum_and_rate(&noiseless),
+        (0.9, 1.0),
+        "equivalent to a learning rate of 10 without momentum"
+    );
     assert_eq!(momentum_and_rate(&minimal_job()).0, 0.0);
     // With momentum disabled, the default steps are small enough not to oscillate.
     let without_momentum = noiseless.replace("[privacy]", "[training]\nmomentum = 0.0\n[privacy]");

@@ -22,7 +22,10 @@ fn unknown_key_or_variant_suggests_the_nearest_match() {
     let family = "model.family: unknown variant `mlpp`, did you mean `mlp`?";
     assert_eq!(mistakes(&text), [family]);
     let without_near_match = mistakes(&JOB.replace("rounds = 10", "rounds = 10\ncolour = 1"));
-    assert!(without_near_match[0].contains("unknown field `colour`, the valid names are `"), "{without_near_match:?}");
+    assert!(
+        without_near_match[0].contains("unknown field `colour`, the valid names are `"),
+        "{without_near_match:?}"
+    );
 }
 
 #[test]

@@ -7,7 +7,9 @@ fn error_lines(text: &str) -> Vec<String> {
     let error = JobSpec::from_toml(text).unwrap_err().to_string();
     let text = error.strip_prefix("job specification: ").unwrap();
     match text.split_once('\n') {
-        Some((_, listed_errors)) => listed_errors.lines().map(|line| line.trim().to_owned()).collect(),
+        Some((_, listed_errors)) => {
+            listed_errors.lines().map(|line| line.trim().to_owned()).collect()
+        }
         None => vec![text.to_owned()],
     }
 }

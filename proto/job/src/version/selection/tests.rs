@@ -103,7 +103,8 @@ fn headroom_is_required_if_clamping_would_corrupt_model_or_verdict() {
         spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
         Version::needs_headroom(&spec, &[records; 100], is_continuation)
     };
-    let without_statistics_round = |text: &str| text.replace("max = 10.0 }", "max = 10.0, scaling = \"unit\" }");
+    let without_statistics_round =
+        |text: &str| text.replace("max = 10.0 }", "max = 10.0, scaling = \"unit\" }");
     let fairness_job = without_statistics_round(&crate::fairness::tests::text(""));
     for text in [JOB, fairness_job.as_str()] {
         assert_eq!([100_000, 1_000_000].map(|records| needs(text, records, false)), [false, true]);

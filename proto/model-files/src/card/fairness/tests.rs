@@ -124,7 +124,9 @@ fn card_shows_verdict_metrics_and_waiver_only_for_fairness_jobs() {
     assert_eq!(serde_json::from_str::<ModelCard>(&card.to_json().unwrap()).unwrap(), card);
 
     let job_without_fairness = Job::new(manifest(JOB)).unwrap();
-    let card = ModelCard::from_state(&job_without_fairness, &job_without_fairness.initial_state(), []).unwrap();
+    let card =
+        ModelCard::from_state(&job_without_fairness, &job_without_fairness.initial_state(), [])
+            .unwrap();
     let card =
         card.with_stated_fairness(Some(Fairness { waiver: Some(waiver()), ..Fairness::default() }));
     let json = card.to_json().unwrap();

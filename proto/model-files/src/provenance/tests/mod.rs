@@ -169,7 +169,10 @@ fn each_file_that_is_changed_missing_added_or_swapped_is_named() {
             // If one of the swapped files is the signature, its list of file hashes is unreadable, so only the
             // signature file can be reported.
             let is_signature_reported = names.iter().any(|name| name == SIGNATURE);
-            assert!(are_both_reported || (is_signature_swapped && is_signature_reported), "{name}, {other}: {names:?}");
+            assert!(
+                are_both_reported || (is_signature_swapped && is_signature_reported),
+                "{name}, {other}: {names:?}"
+            );
         }
     }
     let mut files = golden.clone();

@@ -73,7 +73,11 @@ impl Attack {
             }
             AttackKind::Backdoor { trigger, target, poisoned: poisoned_fraction } => {
                 rewrite_table(path, label, trigger, |_| {
-                    if uniform(rng) < *poisoned_fraction { Change::Trigger(*target) } else { Change::None }
+                    if uniform(rng) < *poisoned_fraction {
+                        Change::Trigger(*target)
+                    } else {
+                        Change::None
+                    }
                 })
             }
             _ => rewrite_table(path, label, &[], |_| Change::None),

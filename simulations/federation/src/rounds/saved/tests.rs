@@ -77,7 +77,8 @@ fn assert_resumes_after_every_round(
     let resume_after = |round: &u32| {
         let mut executed_rounds = 0;
         let save_dir = at(&format!("after-{round}"));
-        let (evidence, message) = run(scenario, folder.path(), &save_dir, &mut |_| executed_rounds += 1);
+        let (evidence, message) =
+            run(scenario, folder.path(), &save_dir, &mut |_| executed_rounds += 1);
         // `on_round` copied the files before round `round` was saved, so the resumed run repeats that round.
         assert_eq!(executed_rounds, uninterrupted.sums.len() as u32 - round, "after {round}");
         assert!(

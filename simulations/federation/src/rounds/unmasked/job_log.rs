@@ -59,7 +59,8 @@ impl JobLog {
         let federation_error = SimulationError::federation::<serde_json::Error>;
         let body: Value = serde_json::to_value(body).map_err(federation_error)?;
         let sign = |bytes: &[u8]| self.aggregator.sign(bytes);
-        let timestamp = self.clock.node().0; let entry = self.chain.append(&timestamp, kind, body, sign).map_err(federation_error)?;
+        let timestamp = self.clock.node().0;
+        let entry = self.chain.append(&timestamp, kind, body, sign).map_err(federation_error)?;
         self.lines.push(entry.to_line().map_err(federation_error)?);
         // Each entry advances the virtual clock by the duration of one exchange of frames.
         self.clock.exchange();

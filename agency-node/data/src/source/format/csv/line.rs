@@ -59,7 +59,9 @@ pub(super) fn parse_first_line(
     record.clear();
     let doubled = parse_cells(line, delimiter, Escape::Doubled, None, record);
     let doubled_is_row = doubled.open.is_none() && record.fits(width);
-    if (doubled.is_proper && (doubled_is_row || width == 0)) || memmem::find(line, b"\\\"").is_none() {
+    if (doubled.is_proper && (doubled_is_row || width == 0))
+        || memmem::find(line, b"\\\"").is_none()
+    {
         return (doubled, Escape::Doubled);
     }
     let mut backslash_record = Record::default();

@@ -382,7 +382,8 @@ fn put_bytes(bytes: &[u8], kind: Kind, cell: usize, row: &mut Row) {
 fn decode_signed(bytes: &[u8]) -> Option<i128> {
     let first = *bytes.first()?;
     let sign_extension = if first & 0x80 == 0 { 0i128 } else { -1 };
-    (bytes.len() <= 16).then(|| bytes.iter().fold(sign_extension, |v, byte| v << 8 | i128::from(*byte)))
+    (bytes.len() <= 16)
+        .then(|| bytes.iter().fold(sign_extension, |v, byte| v << 8 | i128::from(*byte)))
 }
 
 #[cfg(test)]

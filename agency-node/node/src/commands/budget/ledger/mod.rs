@@ -230,7 +230,8 @@ pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
     let entries = parse_entries(&exported_lines)?;
     check_lines(&exported_lines, &dir.identity()?.verifying_key())?;
     ensure!(
-        lines.len() <= exported_lines.len() && lines.iter().zip(&exported_lines).all(|(a, b)| a == b),
+        lines.len() <= exported_lines.len()
+            && lines.iter().zip(&exported_lines).all(|(a, b)| a == b),
         "{} does not extend this budget ledger; nothing was changed",
         path.display()
     );

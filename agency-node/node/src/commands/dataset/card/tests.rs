@@ -66,7 +66,11 @@ async fn card_gets_registration_facts_and_an_increasing_version() {
     publish_text(&root, &dir, CARD).await.unwrap();
     assert_eq!(published_card(&dir).await.unwrap().facts.version, 3);
     let recorded = dir.storage().await.unwrap().audit_lines().await.unwrap();
-    assert_eq!(recorded.len(), 4, "expected audit events for three publications and the first withdrawal");
+    assert_eq!(
+        recorded.len(),
+        4,
+        "expected audit events for three publications and the first withdrawal"
+    );
     assert!(
         run_card_action(&dir, "e", &CardAction::default())
             .await

@@ -132,11 +132,14 @@ fn explicit_noise_is_kept_and_defaults_use_the_remaining_budget() {
 
 #[test]
 fn fixed_defaults_apply_to_manifests_and_to_jobs_without_a_target_epsilon() {
-    let without_target = job_toml(2.0, EVALUATION).replace("epsilon = 2.0", "noise_multiplier = 2.0");
+    let without_target =
+        job_toml(2.0, EVALUATION).replace("epsilon = 2.0", "noise_multiplier = 2.0");
     let mut manifest = serde_json::to_value(job(0.5, EVALUATION)).unwrap();
     manifest["privacy"].as_object_mut().unwrap().remove("statistics_noise_multiplier");
     manifest["evaluation"].as_object_mut().unwrap().remove("noise_multiplier");
-    for job in [JobSpec::from_toml(&without_target).unwrap(), serde_json::from_value(manifest).unwrap()] {
+    for job in
+        [JobSpec::from_toml(&without_target).unwrap(), serde_json::from_value(manifest).unwrap()]
+    {
         let job = job.with_resolved_defaults(&[1000; 5]);
         assert_eq!(job.privacy.statistics_noise_multiplier, 20.0);
         assert_eq!(job.evaluation.unwrap().noise_multiplier, 10.0);

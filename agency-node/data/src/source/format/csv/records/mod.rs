@@ -277,8 +277,8 @@ impl<R: Read> RecordReader<R> {
             let must_abort = match mode {
                 MultilineMode::Rule(rule) => rule.ends_text(&shape, lines),
                 MultilineMode::Detect(max_lines) => {
-                    let is_row =
-                        shape.is_proper_row() && (shape.line.has_quoted_cell || !every_row_has_quotes);
+                    let is_row = shape.is_proper_row()
+                        && (shape.line.has_quoted_cell || !every_row_has_quotes);
                     valid_row_lines += u64::from(is_row);
                     shapes.push(shape);
                     lines > max_lines

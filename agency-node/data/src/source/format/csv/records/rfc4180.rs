@@ -30,7 +30,8 @@ impl<R: Read> RecordReader<R> {
         {
             *record = full_record;
             self.seen_multiline = true;
-            let (bytes, line_number) = (self.lines.slice(0, Some(last_line.end)), self.lines.number());
+            let (bytes, line_number) =
+                (self.lines.slice(0, Some(last_line.end)), self.lines.number());
             self.quotes.add_valid_multiline_row(bytes, (self.delimiter, self.width), line_number);
             return Ok(Ok(last_line.end + 1));
         }
