@@ -260,8 +260,8 @@ fn parse_group_by(
             };
         }
         let table_key = parse_group_key(expr, scope);
-        // A name may be a table column or an output alias. The alias wins, unless it bins or takes a date part
-        // of a column with the same name. That case is rejected, because DuckDB would group by the column.
+        // A name may be a table column or an output alias. The alias takes precedence, unless it bins or takes a date
+        // part of a column with the same name. That case is rejected, because DuckDB would group by the column.
         let aliased = match expr {
             Expr::Identifier(name) => {
                 outputs.iter().find(|output| same_name(&output.name, &name.value))

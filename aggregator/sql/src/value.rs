@@ -53,7 +53,7 @@ pub(crate) fn parse_column(expr: &Expr, scope: &Scope) -> Option<ColumnRef> {
         let name = parse_column(operand, scope)?;
         return match (name.part, part) {
             (None, part) => Some(ColumnRef { part: Some(part), ..name }),
-            // A value truncated to a day or a longer unit is already a date, so casting it to one has no effect.
+            // A value truncated to a day or a longer unit is already a date, so casting it to a date has no effect.
             (Some(operand @ TimePart::Unit(_)), TimePart::Unit(TimeUnit::Day))
                 if operand.is_date_part() =>
             {

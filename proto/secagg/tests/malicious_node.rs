@@ -1,7 +1,7 @@
 //! Malicious nodes that acknowledge, reveal or attest wrong values, or send messages out of turn or in another node's
-//! name. Each is blamed, and the round continues without it. Invalid commitments are tested in `malicious_dealing.rs`,
-//! and invalid uploads in `malicious_upload.rs`. The last argument of `assert_cheater_evicted` states whether the
-//! cheating node's vector is still in the sum.
+//! name. Each such node is blamed, and the round continues without it. Invalid commitments are tested in
+//! `malicious_dealing.rs`, and invalid uploads in `malicious_upload.rs`. The last argument of `assert_cheater_evicted`
+//! states whether the cheating node's vector is still in the sum.
 
 #![allow(
     clippy::unwrap_used,
@@ -82,6 +82,7 @@ fn altered_share_evicts_its_holder_and_is_not_used() {
         "revealed a share of node 4 that differs from the one it accepted",
     );
     assert!(matches!(evidence, Evidence::BadShare { .. }));
+    // The cheating node is node 2, so this is a share of its own seed.
     let altered_own_share =
         run_with_altered_shares(no_dropouts(), |shares| shares.self_shares[2].1.0[0] ^= 1);
     let outcome = assert_cheater_evicted(altered_own_share, "bad share of node 2", true);
@@ -179,7 +180,7 @@ fn duplicate_node_messages_are_ignored() {
         assert_eq!(outcome.node_certified.len(), 6);
     }
     // A repeated message from a finished phase is also ignored.
-    let mut old = None;
+    let mut message_to_repeat = None;
     let (outcome, _) = cheat(Kind::Ready, |_, message| vec![message]);
     assert!(outcome.evicted.is_empty());
     let mut cluster = six_node_cluster();
@@ -189,9 +190,9 @@ fn duplicate_node_messages_are_ignored() {
         if node != CHEATER {
             return vec![message];
         }
-        let late = old.take();
+        let late = message_to_repeat.take();
         if message.kind() == Kind::RoundCommit || message.kind() == Kind::SurvivorAck {
-            old = Some(message.clone());
+            message_to_repeat = Some(message.clone());
         }
         [Some(message), late].into_iter().flatten().collect()
     };

@@ -37,6 +37,8 @@ fn with_dropout(scratch: &Scratch, silently: bool) -> Round {
 
 #[test]
 fn partial_upload_is_subtracted_at_any_scratch_capacity() {
+    // Capacities are in bytes, with 4 bytes per lane. The medium starts with arbitrary non-zero contents, and chunks
+    // that do not fit into it stay in memory.
     for capacity in [0, 1000, 4 * CHUNK_LANES, 4 * VECTOR_LEN] {
         let scratch =
             Scratch::new(0, move || Ok(Cursor::new(vec![9_u8; capacity].into_boxed_slice())));
@@ -86,6 +88,7 @@ fn unreadable_scratch_aborts_the_attempt_without_blame() {
         let abort = outcome.aborted.unwrap();
         assert_eq!(abort.reason, AbortReason::Internal);
         assert!(outcome.unmasked.is_none() && abort.blamed.is_empty());
+        // Only the invalid signature causes an eviction.
         assert_eq!(outcome.evicted.len(), usize::from(!silently));
     }
 }

@@ -1,5 +1,6 @@
 //! End-to-end tests of the toy scenario: an agency that drops out and rejoins, determinism, the result files, and
-//! tampered evidence.
+//! tampered evidence. The scenario has five agencies, one statistics round and 40 training rounds at epsilon 2. The
+//! agency `west` crashes in round 8 and rejoins in round 14.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -224,6 +225,7 @@ fn the_summary_has_every_key() {
 fn exported_model_is_complete_and_verifies() {
     let bytes = std::fs::read(RESULTS.path().join("model.safetensors")).unwrap();
     let tensors = safetensors::SafeTensors::deserialize(&bytes).unwrap();
+    // Eight hidden units read four numeric features and one categorical feature with three values.
     assert_eq!(tensors.tensor("layers.0.weight").unwrap().shape(), [8, 7]);
     let verdict = verify(RESULTS.path(), None).unwrap().to_string();
     for words in
@@ -426,6 +428,7 @@ fn every_privacy_mode_runs_and_verifies() {
             scenario.conditions.faults.clear();
             match mode {
                 PrivacyMode::Person => {
+                    // The last feature, `kind`, serves as the person column instead.
                     job.data.features.pop();
                     job.data.person_column = Some("kind".into());
                 }
@@ -543,6 +546,7 @@ fn evaluation_round_agrees_with_the_test_table() {
             let claims = statement.claims.as_ref()?;
             claims.releases.iter().find(|r| r.kind == kind).map(|r| r.count)
         };
+        // The statement counts all three permitted attempts (`max_attempts`) of the evaluation round.
         let evaluations = charged("evaluation");
         assert_eq!(evaluations, (mode == PrivacyMode::Record).then_some(3));
     }
@@ -578,6 +582,7 @@ fn compact_encoding_trains_as_well_on_fewer_bytes() {
         let (compact_auc, wide_auc) = (compact.test_auc.unwrap(), wide.test_auc.unwrap());
         assert!(compact_auc > wide_auc - 0.1, "{compact_auc}, in wide encoding {wide_auc}");
         let size = |dir: &Path| std::fs::metadata(RunDir::find(dir).unwrap().sum(5)).unwrap().len();
+        // The stored sum of a training round is more than 10 % smaller than in the wide encoding.
         assert!(size(dir.path()) * 10 < size(RESULTS.path()) * 9);
     }
 }

@@ -183,6 +183,7 @@ fn five_agencies_with_five_file_formats_train_and_answer_queries() {
         ("SAS, Stata and SPSS", "converted"),
     ] {
         let stdout = chapter(&stdout, title);
+        // The declared count of 8000 is the table's 6,000 rows plus room for growth.
         assert!(stdout.contains(&format!("{name}: 8000 records declared")), "{title}: {stdout}");
         assert!(stdout.contains("predicts returned"), "{title}: {stdout}");
     }

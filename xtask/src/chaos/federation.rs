@@ -34,7 +34,8 @@ pub struct Federation {
 }
 
 impl Federation {
-    /// Sets everything up below `work` and starts it.
+    /// Sets up the aggregator and the nodes in the folder `work`, and starts them. `aggregators` is the number of
+    /// aggregator processes.
     pub fn start(programs: &Path, work: &Path, logs: &Path, aggregators: usize) -> Result<Self> {
         let short_timeouts = [
             ("step_seconds = 30", "step_seconds = 2"),

@@ -294,6 +294,7 @@ mod tests {
         let mut weighted = LabelSpec::binary("y", "1", "0");
         weighted.class_weights = [("1".to_owned(), 4.0)].into();
         for (label, label_kind) in [
+            // Class weights are scaled to a maximum of 1, so negative records have the weight 1/4.
             (weighted, LabelKind::Weighted(0.25)),
             (LabelSpec::number("y", 0.0, 1.0), LabelKind::Number),
             (LabelSpec::count("y", 9.0), LabelKind::Count),
@@ -334,6 +335,7 @@ mod tests {
         let values: Vec<f32> = (0..rows * inputs).map(|i| (i as f32 * 0.37).sin() * 2.0).collect();
         let labels: Vec<f32> = (0..rows).map(|i| (i % outputs) as f32).collect();
         let features = Rows::new(&values, inputs).unwrap();
+        // Group the rows into privacy units of one to five rows.
         let lengths: Vec<u32> = (0..rows).map(|i| i as u32 % 5 + 1).collect();
         let mut covered = 0;
         let lengths: Vec<u32> = lengths

@@ -1,5 +1,5 @@
-//! Resumes an upload after a broken session. The received chunks are kept for a while, and the upload continues with
-//! the next chunk when the agency reconnects.
+//! Resumes an upload after a broken session. The received chunks are kept until a reconnection deadline, and the upload
+//! continues with the next chunk when the agency reconnects.
 //!
 //! Of a round's phases, only uploads are resumed: they are the longest part of a round, their privacy cost is already
 //! charged, and their bytes are identical on every transmission. This module must stay independent of a chunk's

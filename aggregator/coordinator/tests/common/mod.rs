@@ -98,6 +98,7 @@ pub struct Node {
     next_state: Option<ModelState>,
     certificate: Option<ResultQc>,
     pub online: bool,
+    /// Whether the node refuses the job's offer.
     pub refuses: bool,
     /// Whether the node ignores all protocol frames.
     pub mute: bool,

@@ -126,6 +126,7 @@ mod tests {
                 .with_log(&store, ("runs", &job), |cached| (cached.spent.clone(), cached.new_lines))
                 .await
         };
+        // The log has four lines: the manifest, a key epoch and two rounds.
         let (all, _) = spent(&JobLogCache::default(), &lines).await.unwrap();
         let cache = JobLogCache::default();
         let (first, new) = spent(&cache, &lines[..3]).await.unwrap();

@@ -23,6 +23,7 @@ impl Hub {
         let running_entries = self.jobs.iter().map(|job| {
             let view = job.view();
             ScheduledJob {
+                // Readiness is unknown until the job's task has handled the latest scheduling command.
                 readiness: job.is_fresh(&view).then_some(view.readiness),
                 is_offered: view.is_offered,
                 last_attempt_millis: view.last_attempt_millis,
@@ -102,7 +103,7 @@ impl Hub {
             let uploads = self.capacity.uploads;
             let estimate =
                 |job: Job| ResourceEstimate::from_plan(job.plan(), &job.spec().training, uploads);
-            // A job without a valid plan fails as soon as it starts.
+            // A job without a valid plan fails as soon as it starts, so its estimate is 0.
             job.memory =
                 Some(blocking(|| Job::new(manifest.clone())).map_or(0, |job| estimate(job).memory));
             return;

@@ -345,7 +345,7 @@ pub fn read_file(path: &Path, name: &str) -> Result<(Contents, Option<Vec<u8>>),
 /// Checks every hash of a backup, and writes one of its files to a path that does not exist yet.
 ///
 /// # Errors
-/// As [`verify`], and if the backup lacks the file or it cannot be written.
+/// As [`verify`], and if the backup lacks the file or `to` cannot be written.
 pub fn unpack_file(file: &Path, name: &'static str, to: &Path) -> Result<(), ArchiveError> {
     if !verify(file)?.files.contains_key(name) {
         return refuse(format!("backup {} contains no {name}", file.display()));

@@ -41,7 +41,7 @@ impl LossGrid {
                 self.mass[i] += mass - upper_mass;
                 self.mass[i + 1] += upper_mass;
             }
-            // Mass below the grid is rounded up to its first point. Mass above it counts as infinite loss.
+            // Mass below the grid is rounded up to its first point. Mass above the grid counts as infinite loss.
             Err(_) => self.mass[0] += mass,
             Ok(_) => self.infinity += mass,
         }
@@ -99,6 +99,7 @@ mod tests {
                 grid.mass.iter().enumerate().map(|(i, m)| divergence_term(loss_at(i), *m)).sum();
             assert!(discretised >= exact - 1e-15, "at {epsilon}: {discretised} < {exact}");
         }
+        // The first grid point above the largest loss, 0.61, is 0.75.
         assert!(grid.max_finite_loss() < 0.76);
         grid.add(f64::INFINITY, 0.1);
         grid.add(7.0, 0.1);

@@ -60,7 +60,7 @@ impl Version {
     /// The first version with studies.
     pub const WITH_STUDY: Self = Self(6);
 
-    /// The first version with fairness gates and repair.
+    /// The first version with fairness gates and with `[repair]`, the subsampling that reduces a fairness gap.
     pub const WITH_GROUPS: Self = Self(7);
 
     /// The version for jobs that compare groups for fairness, unless they need a later one; see
@@ -147,7 +147,7 @@ impl Version {
         }
     }
 
-    /// Returns the message shown while a job waits for an agency whose software is too old for it.
+    /// Returns the message shown while a job waits for an agency whose software is too old for the job.
     #[must_use]
     pub fn outdated_message(spec: &JobSpec) -> &'static str {
         if let Some((_, feature)) = newest_feature(spec) {
@@ -376,14 +376,16 @@ mod tests {
 
     #[test]
     fn target_epsilon_selects_the_version_with_the_pld_accountant() {
+        // Returns the version that is selected if all agencies support versions up to `known`, and the job's minimum
+        // version.
         let version = |text: &str, known| {
             let spec = JobSpec::from_toml(text).unwrap();
             (Version::known_for(&spec, &[1000; 5], false, known).0, Version::minimum_for(&spec).0)
         };
         assert_eq!([10, 11].map(|known| version(JOB, known)), [(3, 1), (11, 1)]);
-        let given = JOB.replace("epsilon = 2.0", "noise_multiplier = 2.0");
-        let exact = JOB.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"");
-        assert_eq!([given, exact].map(|text| version(&text, 11)), [(3, 1); 2]);
+        let fixed_noise_job = JOB.replace("epsilon = 2.0", "noise_multiplier = 2.0");
+        let noiseless_job = JOB.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"");
+        assert_eq!([fixed_noise_job, noiseless_job].map(|text| version(&text, 11)), [(3, 1); 2]);
         assert_eq!(Version(10).accountant(), Accountant::Renyi);
         assert_eq!(Version::WITH_LOSS_ACCOUNTANT.accountant(), Accountant::Losses);
     }

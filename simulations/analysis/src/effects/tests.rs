@@ -97,7 +97,7 @@ fn dominant_feature_ranks_first_and_has_a_rising_curve() {
     assert!(hours.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 < pair[1].1));
     assert!(hours[0].1 < 0.1 && hours[MAX_POINTS - 1].1 > 0.9, "{hours:?}");
     assert!(city_mean(&effects, "north") > city_mean(&effects, "east") + 0.05);
-    // No row has this category value.
+    // No row has the city `south`, so no curve has a point for that city.
     assert!(
         effects
             .curves

@@ -1,7 +1,7 @@
 //! The releases (noisy sums) whose sensitivity is audited by planting extra rows in a file: queries, evaluations and
 //! fairness rounds.
 //!
-//! Their plans are derived from an SQL query or a job, exactly as every party derives them.
+//! Each release's plan is derived from an SQL query or a job, exactly as in a real federation.
 
 use std::path::Path;
 

@@ -115,7 +115,8 @@ impl Silos {
     }
 }
 
-/// Computes the optimum by gradient descent on all records in f64, independently of the code under test.
+/// Computes the optimal weight and bias of the logistic regression by gradient descent on all records in f64,
+/// independently of the code under test.
 fn pooled_optimum() -> [f64; 2] {
     let rows: Vec<(u8, u8)> = tables().concat();
     let mut w = [0.0; 2];
@@ -147,7 +148,7 @@ fn fedavg_settles_off_the_pooled_optimum_and_scaffold_on_it() {
     assert!(fedavg > 0.4, "{fedavg} from {optimum:?}");
     let scaffold = final_distance(true, &no_dropouts);
     assert!(scaffold < 0.03, "{scaffold} from {optimum:?}");
-    // This also holds if an agency drops out of every second round.
+    // SCAFFOLD also reaches the pooled optimum if an agency drops out of every second round.
     let with_dropouts = |round: usize| -> Vec<usize> {
         (0..5).filter(|i| round.is_multiple_of(2) || *i != round / 2 % 5).collect()
     };

@@ -253,6 +253,7 @@ mod tests {
         };
         context::record_event(&storage, &event).await.unwrap();
         let check = |agency, formerly| check_owner(&dir, agency, formerly);
+        // Another agency's name is accepted while the budget ledger is empty.
         check("va", None).await.unwrap();
         let limit = BudgetLimit::new(8.0, 1e-5).unwrap();
         let mut ledger = BudgetLedger::replay(&[]).unwrap();

@@ -256,7 +256,7 @@ impl CommandContext {
     }
 
     /// Fails if a job or study was refused after this context was loaded. An approval must not override a refusal that
-    /// its steward has not seen.
+    /// the approving steward has not seen.
     pub async fn ensure_no_new_refusal(&self, hash: &str) -> anyhow::Result<()> {
         let newest = self.storage.consent().await?;
         let is_new = newest.refusals.get(hash) != self.consent.refusals.get(hash);

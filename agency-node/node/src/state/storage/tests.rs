@@ -53,6 +53,7 @@ async fn jobs_and_datasets_survive_reopening() {
         StateChange::ClientState { job: "j".into(), client_state: client_state(4).unwrap() };
     storage.persist(&client_state_change).await.unwrap();
     assert_eq!(storage.open_jobs().await.unwrap().remove(0).answered, None);
+    // The node has answered the start message of key epoch 3, restart 1.
     let answered = StateChange::EpochAnswered { job: "j".into(), number: (3, 1) };
     storage.persist(&answered).await.unwrap();
     storage.close().await;
@@ -168,7 +169,9 @@ async fn migration_from_an_old_schema_preserves_all_data() {
     old_migrator.migrations = old_migrations.into();
     old_migrator.run(&pool).await.unwrap();
     let line = entry(0).to_line().unwrap();
-    // The `book` table is the budget ledger. The job's three blobs are its key-epoch secret, state and certificate.
+    // The `book` table is the budget ledger. The job's three blobs are its key-epoch secret, state and certificate, and
+    // its last two numbers are the answered key epoch and restart count. `anchor` holds the first ledger entry whose
+    // head was also written to the head file.
     for statement in [
         &format!("INSERT INTO book VALUES (0, '{line}')"),
         "INSERT INTO dataset VALUES ('d', '/x.csv', 9, NULL)",
@@ -263,6 +266,7 @@ async fn request_of_an_ended_job_is_closed() {
     persist(requested("lost")).await;
     assert_eq!(outcomes().await, [None, None]);
     storage.close_ended_requests().await.unwrap();
+    // `close_ended_requests` has closed only the request of `here`, and a closed request keeps its first outcome.
     persist(closed("here", "over")).await;
     persist(closed("lost", "over")).await;
     assert_eq!(outcomes().await, ["completed", "over"].map(|text| Some(text.to_owned())));

@@ -107,7 +107,7 @@ pub async fn send(
     }
 }
 
-/// Rejects a study that every agency's terms exclude, so that the user can correct it in the form.
+/// Rejects a study that every agency's terms exclude, so that the user can correct the study in the form.
 async fn check_terms(view: &View, file: &str, by: &str) -> Result<(), OperationError> {
     let requester = StudyRequester { by: by.to_owned(), on: format_utc_date(unix_now()) };
     let study = Study::from_toml(file, requester).map_err(invalid)?;

@@ -47,13 +47,13 @@ pub(super) fn compute_price(
 ) -> Option<Price> {
     let padded_releases = |steps: &u32| u64::from(*steps) * u64::from(releases.div_ceil(*steps));
     let steps = STEPS.min_by_key(padded_releases)?.min(releases);
-    let step = releases.div_ceil(steps);
-    let releases = f64::from(steps) * f64::from(step);
+    let releases_per_step = releases.div_ceil(steps);
+    let releases = f64::from(steps) * f64::from(releases_per_step);
 
     let SampledNoise { sampling_rate: q, noise_multiplier: z } = *noise;
-    let deviation = q * exp_m1(1.0 / (z * z)).sqrt();
+    let loss_deviation = q * exp_m1(1.0 / (z * z)).sqrt();
     // Take the smaller of the loss's approximate variance and the price of fully disclosing every sampled unit.
-    let estimate = (deviation * deviation * releases).min(q * releases / limit.failure);
+    let estimate = (loss_deviation * loss_deviation * releases).min(q * releases / limit.failure);
     if estimate > 2.0 * MAX_PRICE_SHARE * limit.mu_squared {
         return None;
     }
@@ -63,7 +63,7 @@ pub(super) fn compute_price(
     let blocks = DIRECTIONS.map(|direction| {
         self_compose(
             &release_loss(noise, direction, (tail_mass, spacing), PRICE_RESOLUTION),
-            step,
+            releases_per_step,
             PRICE_RESOLUTION,
         )
     });
@@ -103,8 +103,8 @@ pub(super) fn compute_price(
         }
     }
 
-    let rounding = exp(ROUNDING * releases);
-    curves_by_step.iter_mut().flatten().flatten().for_each(|value| *value *= rounding);
+    let rounding_factor = exp(ROUNDING * releases);
+    curves_by_step.iter_mut().flatten().flatten().for_each(|value| *value *= rounding_factor);
     let (positive, start) = window.positive_part();
     let mut first = (full_price - f64::from(steps) * each).max(0.0);
     for (step_count, directions) in (1..steps + 1).zip(&curves_by_step).rev() {
@@ -123,7 +123,7 @@ pub(super) fn compute_price(
             MAX_PRICE_SHARE * limit.mu_squared,
         )?;
     }
-    Some(Price { first, step, each })
+    Some(Price { first, step: releases_per_step, each })
 }
 
 /// Finds the smallest value from `low` upwards that satisfies `is_sufficient`, to within `precision`. Returns `None`
@@ -165,6 +165,7 @@ fn estimate_price(limit: &GaussianLimit, blocks: &[LossGrid; 2], times: u32) -> 
             .curve(|epsilon| epsilon)
             .into_iter()
             .zip(window.prepend_release(&pld, &zero_loss_curve));
+        // Skip the window's two points at negative epsilons, and keep only a sample of the other points.
         curve.skip(2).step_by((pld.mass.len() / 32).max(1)).collect::<Vec<_>>()
     });
     let covers = |amount: f64| {

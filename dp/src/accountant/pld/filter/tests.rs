@@ -177,17 +177,17 @@ fn concurrent_callers_share_one_cached_price() {
 #[test]
 fn extreme_parameters_are_priced_and_invalid_ones_rejected() {
     let limit = GaussianLimit::new(4.0, 1e-6).unwrap();
-    let total_price = |rate, z, releases: u32| {
+    let budget_share = |rate, z, releases: u32| {
         let price = limit.price(&noise(rate, z), releases).unwrap();
         assert!(price.is_valid(), "{rate} {z} {releases}: {price:?}");
         price.total_for(releases) / limit.mu_squared
     };
     for (rate, z, releases) in [(0.5, 0.01, 3), (0.9, 0.6, 65_000), (0.1, 4.0, u32::MAX)] {
-        assert!(total_price(rate, z, releases) > 1e3);
+        assert!(budget_share(rate, z, releases) > 1e3);
     }
     for (rate, z, releases) in [(1e-6, 1e3, 2), (1e-300, 0.01, 1), (0.5, 1e9, 1), (1e-12, 1.0, 100)]
     {
-        assert!((1e-9..1e-4).contains(&total_price(rate, z, releases)), "{rate} {z}");
+        assert!((1e-9..1e-4).contains(&budget_share(rate, z, releases)), "{rate} {z}");
     }
     for (rate, z) in [(0.0, 1.0), (1.5, 1.0), (0.1, 0.0), (f64::NAN, 1.0)] {
         assert!(limit.price(&noise(rate, z), 1).is_err());

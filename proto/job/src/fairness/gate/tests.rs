@@ -8,6 +8,7 @@ fn criterion(metric: Metric, difference: Option<f64>, ratio: Option<f64>) -> Gat
     GateSpec { metric, by: "sex".into(), difference, ratio }
 }
 
+/// Returns a gate over the groups `female`, `male` and `x`. `sigma` is the noise's standard deviation in records.
 fn gate(criteria: Vec<GateSpec>, sigma: f64) -> Gate {
     let values = ["female", "male", "x"].map(str::to_owned).to_vec();
     let groups = GroupSpec { column: "sex".into(), values, edges: Vec::new() };
@@ -48,6 +49,7 @@ fn worst_criterion_sets_the_verdict_and_each_is_explained() {
     );
     let failed = &result.lines[1];
     assert_eq!(failed.groups.as_ref().map(|(low, _)| low.as_str()), Some("female"));
+    // The true positive rate is 0.5 for women and 0.7 for men.
     assert!((failed.value.unwrap().value - 5.0 / 7.0).abs() < 0.01);
     assert!(failed.why.contains("exceeds the limit"), "{}", failed.why);
     let legacy = gate.evaluate(&sum(&gate, &[women, men, men]), Wording::Legacy);
@@ -95,6 +97,8 @@ fn gap_comes_from_the_first_criterion_that_does_not_pass() {
     let gap = gate.gap(&sum(&gate, &[women, men, women])).unwrap();
     // Accuracy is higher for women, but the mean predicted probability is higher for men.
     assert_eq!((gap.groups, gap.label, gap.records), ([1, 0], None, [8000.0, 8000.0]));
+    // `side` is 0 for the group with the higher mean probability (men), 1 for the one with the lower (women), and
+    // `None` for all other records.
     let sides = [&[0_u8][..], &[1], &[2], &[3], &[]].map(|groups| gap.side(groups));
     assert_eq!(sides, [Some(1), Some(0), None, None, None]);
 }
@@ -104,9 +108,9 @@ fn portable_exp_gives_the_same_z_scores() {
     for x in [0.0, -0.1, -3.0, -50.0, -700.0_f64] {
         assert!((exp(x) / x.exp() - 1.0).abs() < 1e-11, "{x}");
     }
-    for readings in [1, 2, 10, 1920] {
-        let (portable, standard) = (z_score_with(readings, exp), z_score(readings));
-        assert!((portable / standard - 1.0).abs() < 1e-9, "{readings}: {portable} {standard}");
+    for interval_count in [1, 2, 10, 1920] {
+        let (portable, standard) = (z_score_with(interval_count, exp), z_score(interval_count));
+        assert!((portable / standard - 1.0).abs() < 1e-9, "{interval_count}: {portable} {standard}");
     }
 }
 

@@ -101,7 +101,7 @@ impl CentredContrasts {
     /// Applies the transpose of [`Self::project`] for one tree, mapping the round's sum to leaf values
     /// `[leaf][output]`.
     pub(super) fn leaf_values(&self, tree: usize, sums: &[f64], outputs: usize) -> Vec<f64> {
-        let (tree_sums, intercepts) =
+        let (tree_sums, intercept_offset) =
             (&sums[tree * self.per_leaf * outputs..], sums.len() - outputs);
         let value = |index: usize| {
             let (leaf, output) = (index / outputs, index % outputs);
@@ -110,7 +110,7 @@ impl CentredContrasts {
                 .iter()
                 .zip(tree_sums.iter().skip(output).step_by(outputs));
             let intercept =
-                if tree == 0 { Self::intercept() * sums[intercepts + output] } else { 0.0 };
+                if tree == 0 { Self::intercept() * sums[intercept_offset + output] } else { 0.0 };
             parts.map(|(feature, sum)| feature * sum).sum::<f64>() + intercept
         };
         (0..self.leaves * outputs).map(value).collect()

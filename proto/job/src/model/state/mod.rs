@@ -19,10 +19,10 @@ pub struct ModelState {
     pub completed: u32,
     /// Flat parameters, see [`ParameterLayout`].
     pub parameters: Vec<f32>,
-    /// The momentum buffer (Adam's first moment), as long as `parameters`. Calibration rounds reuse it to store their
-    /// fit so far.
+    /// The momentum buffer (Adam's first moment), with the same length as `parameters`. Calibration rounds reuse it to
+    /// store their fit so far.
     pub momentum: Vec<f32>,
-    /// The second moment of Adam or of an adaptive server rule, as long as `parameters`; absent with SGD.
+    /// The second moment of Adam or of an adaptive server rule, with the same length as `parameters`; absent with SGD.
     pub second_moment: Option<Vec<f32>>,
     /// SCAFFOLD's server control variate c, the mean of the agencies' control variates; absent without SCAFFOLD.
     pub control: Option<Vec<f32>>,
@@ -272,6 +272,8 @@ impl ModelState {
         let expected = fixed_len(parameters, adam || scaffold, features);
         let length_error = || StateError(format!("{} bytes, expected {expected}", bytes.len()));
         let (bytes, rest) = bytes.split_at_checked(expected).ok_or_else(length_error)?;
+        // Three optional sections follow: the clip factor, which has no tag, and then the stored sums and the
+        // evaluations, which each begin with an 8-byte tag.
         let (clip_factor, rest) = match rest.split_first_chunk() {
             Some((factor, rest)) if ![TAG, group_sums::TAG].contains(&factor) => {
                 (Some(f64::from_le_bytes(*factor)), rest)
@@ -387,13 +389,13 @@ mod tests {
         let (d, job) = (s.parameters.len(), JobHash([1; 32]));
         let plain = s.hash(&job);
         s.evaluations = Some(Evaluations::default());
-        let none = s.hash(&job);
+        let with_empty_history = s.hash(&job);
         let evaluations = s.evaluations.as_mut().unwrap();
         evaluations.sums = vec![vec![1, -2, 3], vec![4, 5, 6]];
-        let two = s.hash(&job);
+        let with_two_evaluations = s.hash(&job);
         let best = BestEvaluation { evaluation: 1, parameters: vec![0.5; d] };
         s.evaluations.as_mut().unwrap().best = Some(best);
-        let hashes = [plain, none, two, s.hash(&job)];
+        let hashes = [plain, with_empty_history, with_two_evaluations, s.hash(&job)];
         assert!((0..4).all(|i| (0..i).all(|j| hashes[i] != hashes[j])));
         assert_eq!(s.released_parameters(), vec![0.5; d]);
         for factor in [None, Some(0.5)] {
@@ -421,6 +423,8 @@ mod tests {
         };
         let mut s = state();
         let before = s.parameters[0];
+        // Each gradient is 200 / (10 * 10) = 2, so the momentum buffer is 2 and then 3. The count 99 only needs to
+        // cover all parameters.
         let sums = || std::iter::repeat_n(200.0, 99);
         s.apply_training(&training, 0, sums(), 10.0, 10.0);
         assert_eq!(s.parameters[0], before - 0.5 * 2.0);
@@ -517,6 +521,8 @@ mod tests {
 
     #[test]
     fn impossible_noisy_moments_are_clamped() {
+        // Each feature has a count, a sum and a sum of squares. The first feature's sums are impossible; the second
+        // feature has the mean 0 and the variance 0.25.
         let sums = [-5.0, 100.0, -3.0, 100.0, 0.0, 25.0];
         let n = Normalisation::from_sums(&sums, Noise::AsInVersion1);
         assert_eq!(n.mean, [1.0, 0.0]);
@@ -546,6 +552,7 @@ mod tests {
                 usize::from(is_below_noise),
                 "{width}"
             );
+            // This is the standard deviation after standardisation. The values 0 to 3 have the variance 1.25.
             let spread = 1.25_f64.sqrt() * 2.0 / width * f64::from(found.inverse_sd[0]);
             assert!(
                 if is_below_noise { spread < 0.5 } else { (spread - 1.0).abs() < 0.01 },
