@@ -57,7 +57,8 @@ impl SignIn {
     /// If the token is invalid, or the provider or the store is unreachable.
     pub async fn end_sessions(&self, store: &Store, logout_token: String) -> Result<(), Refusal> {
         let (subject, session_start_cutoff) = self.provider.check_logout(logout_token).await?;
-        let sessions = store.end_sessions_of((&self.settings.issuer, &subject), session_start_cutoff).await?;
+        let sessions =
+            store.end_sessions_of((&self.settings.issuer, &subject), session_start_cutoff).await?;
         if sessions > 0 {
             tracing::info!(%subject, sessions, "signed out by the provider");
         }

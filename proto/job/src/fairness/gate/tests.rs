@@ -110,7 +110,10 @@ fn portable_exp_gives_the_same_z_scores() {
     }
     for interval_count in [1, 2, 10, 1920] {
         let (portable, standard) = (z_score_with(interval_count, exp), z_score(interval_count));
-        assert!((portable / standard - 1.0).abs() < 1e-9, "{interval_count}: {portable} {standard}");
+        assert!(
+            (portable / standard - 1.0).abs() < 1e-9,
+            "{interval_count}: {portable} {standard}"
+        );
     }
 }
 
