@@ -97,7 +97,7 @@ impl Metrics {
                 "state_writable",
                 "Whether the aggregator can write its state: 0 while its disk, database or object store rejects writes",
             ),
-            lost_objects: set.register("lost_objects", "Objects known to be missing or changed"),
+            lost_objects: set.register("lost_objects", "Objects known to be missing or altered in the object store"),
             sessions: set.register("sessions", "Agencies with an open session"),
             connected: set.register(
                 "agency_connected",

@@ -276,7 +276,7 @@ fn count_distinct_requires_person_level_privacy() {
     assert_eq!(
         spec.norm_squared(Version::NEWEST),
         4 + 16,
-        "a person is counted once with weight 2, and has up to 4 rows"
+        "a person adds 2 to the distinct count (scaled up to reduce its relative noise) and up to 4 to COUNT(*)"
     );
     let parsed = ParsedQuery::parse("SELECT COUNT(DISTINCT pilot) FROM flights").unwrap();
     assert!(parsed.columns().is_empty(), "the schema need not describe the person column");

@@ -154,8 +154,8 @@ pub struct CertifiedState<V = Vec<u8>> {
     pub certificate: Vec<u8>,
 }
 
-/// The changes of one job step. `None` and empty fields leave stored values unchanged. `V` is the type of model-sized
-/// values.
+/// A batch of changes to one job, which are committed together. `None` and empty fields leave stored values unchanged.
+/// `V` is the type of model-sized values.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Commit<V = Vec<u8>> {
     /// The writer's ownership term (fencing token). The commit succeeds only while the job is in this term: see
@@ -178,7 +178,7 @@ pub struct Commit<V = Vec<u8>> {
     pub sum: Option<(u32, V)>,
     /// The newest certified state.
     pub certified: Option<CertifiedState<V>>,
-    /// Source statements received since the last step.
+    /// Source statements received since the last commit.
     pub sources: Vec<StoredSource>,
 }
 

@@ -147,7 +147,7 @@ fn add_noise_matches_repeated_single_samples() {
     for sigma in [5.0, 1000.0, 4e4] {
         let sampler = DiscreteGaussian::new(sigma).unwrap();
         // `add_noise` and repeated calls of `sample` agree only until a random word ties with a table threshold,
-        // because they draw the tie-breaking words in a different order.
+        // because they draw the tie-breaking words in a different order. The test relies on this seed producing no tie.
         let mut rng = SecretRng::danger_deterministic([9; 32]);
         let mut values = vec![0; 1500];
         sampler.add_noise(&mut values, &mut rng);

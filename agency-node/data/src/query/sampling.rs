@@ -1,8 +1,8 @@
 //! Contribution bounding: samples a limited number of rows per person in a single pass.
 //!
 //! Each row gets a rank in each table of sums (a set of aggregates that share a filter), and a person's matching rows
-//! with the lowest ranks are kept. The rank is derived from a random key that is drawn anew for each scan of the
-//! dataset, the person's identifier, and the row's ordinal among that person's rows. When distinct persons are counted,
+//! with the lowest ranks are kept. The rank is derived from the person's identifier, the row's ordinal among that
+//! person's rows, and a random key that is drawn anew for each scan of the dataset. When distinct persons are counted,
 //! the row's result cell (the place in the table of sums to which the row is added) replaces the ordinal, so that all
 //! rows in one cell count as one. Without knowledge of the key, ranks are independent of each other and of the rows'
 //! content. Every subset of rows (or cells) of the allowed size is therefore equally likely, regardless of position in

@@ -47,7 +47,8 @@ impl Hub {
     }
 
     /// Returns the waiting jobs whose agencies are ready and that fit within the resource limits, in the order of their
-    /// admission. Queries of the least recently served submitter come first.
+    /// admission. Among queries, those that an operator prioritised come first, then those of the least recently served
+    /// submitter.
     fn admit(&mut self) -> Vec<String> {
         let waiting = &self.waiting;
         self.queue

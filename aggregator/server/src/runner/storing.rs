@@ -77,7 +77,7 @@ impl Writer {
         Self { term, ..self }
     }
 
-    /// Commits a step of a job, retrying until the store accepts the write.
+    /// Commits a batch of changes to a job, retrying until the store accepts the write.
     ///
     /// # Errors
     /// Fails if the error is not temporary, or if shutdown is requested during the retries.
@@ -90,7 +90,7 @@ impl Writer {
         self.retry_write(|| self.store.commit_piecewise(job, &commit)).await
     }
 
-    /// Commits a step that has no large values, without retrying.
+    /// Commits a batch of changes that has no model-sized values, without retrying.
     pub(crate) async fn try_commit(&self, job: &str, commit: Commit) -> Result<(), StoreError> {
         self.store.commit(job, &Commit { term: self.term, ..commit }).await
     }

@@ -48,7 +48,7 @@ fn check_address(address: &str) -> Result<(), String> {
         let rest = LOOPBACK_HOSTS.iter().find_map(|name| text.strip_prefix(name));
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
     };
-    let expected_form = "must contain only the scheme and host, as in https://portal.example.gov";
+    let expected_form = "must contain only the scheme and host (with an optional port), as in https://portal.example.gov";
     match (address.strip_prefix("https://"), address.strip_prefix("http://")) {
         _ if address.len() > MAX_ADDRESS_CHARS => Err(expected_form.into()),
         (Some(host), _) if is_host(host) => Ok(()),

@@ -152,8 +152,8 @@ fn unordered_numeric_codes_are_read_as_a_category() {
     assert_eq!((drafted.values("department").len(), drafted.values("zip").len()), (200, 31));
     assert_eq!(drafted.scale("age").1, 89.0);
     // Each customer has several rows with the same balance and the same outcome, so the balance predicts the outcome as
-    // a numeric category code would. The balance must still be read as a number, because the frequencies of its values
-    // vary smoothly.
+    // a numeric category code would. The balance must still be read as a number, because neighbouring values occur
+    // about equally often, as is typical of a measurement.
     let mut customer = (0.0, 0);
     let balances = table("balance,z,y", 9000, |row, random| {
         if row % 3 == 0 {

@@ -24,7 +24,7 @@ use crate::table::groups::GroupColumns;
 
 /// Reads a table and calls `window` for each window (in [`TypedRow::plain`], with its person) until the callback has
 /// accepted `limit` of them. A person's windows are consecutive, and persons are ordered by their first row. Labelled
-/// texts are instead passed in file order, as one window each.
+/// texts, prompts with answers, and conversations are instead passed in file order, as one window each.
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,

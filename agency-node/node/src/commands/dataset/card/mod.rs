@@ -208,8 +208,8 @@ pub(crate) fn unhidden_columns(before: &str, new_card: Option<&DatasetCard>) -> 
     names.filter(|name| new_card.is_none_or(|new_card| !hides(new_card, name))).cloned().collect()
 }
 
-/// Returns a warning about the columns that `card` shows and the previous card (`before`, canonical text) did not, if
-/// there are approved studies without a column list, whose jobs may read everything on the card.
+/// Returns a warning if `card` exposes new columns to an approved study. A study without a column list may read every
+/// column that the card shows. `before` is the previous card's canonical text.
 pub(crate) async fn study_exposure_warning(
     storage: &Storage,
     before: &str,
