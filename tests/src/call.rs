@@ -20,7 +20,7 @@ pub struct Outcome {
     pub stderr: String,
 }
 
-/// Runs a command to its end.
+/// Runs a command to completion.
 ///
 /// # Panics
 /// If it cannot start, or does not exit within `SHORT_TIMEOUT`.

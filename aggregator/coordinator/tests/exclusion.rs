@@ -168,7 +168,7 @@ fn three_faults_exclude_also_across_restarts() {
         // After five connection events and five acceptances, the next attempt starts with all eligible agencies.
         f.run(10);
     };
-    // Two faults in attempts that do not complete, and one in the next round.
+    // Node 4 commits two faults in round 1 and one in round 2. The coordinator restarts after each fault.
     send_malformed_frame(&mut f);
     f.run(10);
     restart_and_reconnect(&mut f);

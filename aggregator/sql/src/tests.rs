@@ -267,7 +267,7 @@ fn groups_are_values_numbers_or_bands() {
     let spec = compile_valid(
         "SELECT origin, COUNT(*) FILTER (WHERE cancelled) FROM f GROUP BY origin HAVING AVG(dep_delay) > 3",
     );
-    assert_eq!(spec.tables.len(), 2, "the second, unfiltered table determines which groups exist");
+    assert_eq!(spec.tables.len(), 2, "a second, unfiltered table of sums shows which groups exist");
 }
 
 #[test]

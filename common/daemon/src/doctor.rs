@@ -115,7 +115,7 @@ impl Report {
     }
 
     /// Returns false and adds a problem if this user may not read the data directory, which would otherwise look empty.
-    /// The suggested fix is to run the command line given as the argument `doctor` as the directory's owner.
+    /// `doctor` is the command line to suggest, which the directory's owner should run.
     pub fn check_access(&mut self, data_dir: &Path, doctor: &str) -> bool {
         let is_denied = std::fs::read_dir(data_dir)
             .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
@@ -195,12 +195,12 @@ mod tests {
             let mut report = Report::default();
             report.problem("card", "a has no card", "write one").with_subject("a");
             report.problem("card", "b has no card", "write one").with_subject("b");
-            report.note("mode", "a file is open");
+            report.note("mode", "a sample note");
             report
         };
         let text = report().to_text();
         assert!(text.starts_with("problem [card:a]: a has no card\n  fix: write one\n"), "{text}");
-        assert!(text.ends_with("note [mode]: a file is open\n"), "{text}");
+        assert!(text.ends_with("note [mode]: a sample note\n"), "{text}");
         let outcome = |ignore: &[&str]| {
             let ignore = ignore.iter().map(|name| (*name).to_owned()).collect();
             let options = DoctorOptions { ignore, ..DoctorOptions::default() };

@@ -47,7 +47,7 @@ mod tests {
             2 * 3,
             "each bar appears in the wide and in the narrow drawing"
         );
-        // The last part checks that the long name is shortened with an ellipsis (U+2026).
+        // The last string checks that the long name is shortened with an ellipsis (U+2026).
         for part in ["&lt;women&gt;: 0.450, between 0.430 and 0.470", ">0.730<", "x\u{2026}x"] {
             assert!(svg.contains(part), "{part}: {svg}");
         }

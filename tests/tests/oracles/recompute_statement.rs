@@ -1,7 +1,8 @@
 //! Checks privacy statements against an independent accountant, the Python library dp-accounting.
 //!
-//! The tests need `python3` and, on first use, the network to install the library into a cached virtual environment. If
-//! either is unavailable, the tests are skipped with a message, unless `TRIBUTARY_REQUIRE_PYTHON=1` is set.
+//! The tests run only under `cargo xtask test --all`. They need `python3` and, on first use, the network to install the
+//! library into a cached virtual environment. If either is unavailable, the tests are skipped with a message, unless
+//! `TRIBUTARY_REQUIRE_PYTHON=1` is set.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 

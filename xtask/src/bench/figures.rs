@@ -22,7 +22,7 @@ pub fn time(line: &Value, field: &str) -> Option<f64> {
     line[field].get("median").unwrap_or(&line[field]).as_f64().filter(|time| *time > 0.0)
 }
 
-/// Returns the times in `field` of the lines of `bench`, indexed by their `key` field.
+/// Returns the measurements (times or rates) in `field` of the lines of `bench`, indexed by their `key` field.
 pub fn times(lines: &[Value], bench: &str, key: &str, field: &str) -> ByKey {
     let bench_lines = lines.iter().filter(|line| line["bench"] == bench);
     bench_lines

@@ -125,7 +125,7 @@ impl Mapping {
         for (name, rule) in fields.columns {
             let error = |problem| MappingError::new(format!("columns.{name}"), problem);
             if name.trim() != name || name.is_empty() {
-                return Err(error("a column's name must not begin or end with whitespace".into()));
+                return Err(error("a column's name must not be empty, or begin or end with whitespace".into()));
             }
             let mut rule = Rule::from_fields(&name, rule).map_err(error)?;
             rule.zone = zone.clone().unwrap_or_default();
@@ -213,7 +213,7 @@ impl Mapping {
         match self.rule(person).map(|(_, rule)| rule) {
             Some(rule) if rule.may_merge_values() => Err(MappingError::new(
                 format!("columns.{person}"),
-                "this column identifies persons, and `values`, `unit`, `date` or an `expr` other than a column name \
+                "this column identifies persons, and `values`, `unit`, `date`, `decimal` or an `expr` other than a column name \
                  could give two people the same identifier: use only `from`",
             )),
             _ => Ok(()),
@@ -312,7 +312,7 @@ fn single_byte(delimiter: char) -> Result<u8, MappingError> {
         Ok(byte) if byte.is_ascii() && !matches!(byte, b'"' | b'\r' | b'\n') => Ok(byte),
         _ => Err(MappingError::new(
             "file.delimiter",
-            "must be one ASCII character other than a quote",
+            "must be one ASCII character other than a double quote or a line break",
         )),
     }
 }

@@ -93,8 +93,8 @@ impl Records {
         FormatChanges { changed, outliers }
     }
 
-    /// Reports the skipped files of a Parquet folder, and the columns that were stored at registration but that most
-    /// rows no longer have.
+    /// Returns the first problem in a Parquet folder, such as an unreadable file, or a column that was stored at
+    /// registration but that most rows no longer have.
     fn changed_folder(&self, options: ReadOptions) -> Option<String> {
         if !self.path.is_dir() {
             return None;

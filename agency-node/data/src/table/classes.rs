@@ -56,7 +56,7 @@ pub(crate) fn describe_expected_label(label: &LabelSpec) -> String {
         LabelValues::Classes(classes) => format!("none of the {} classes", classes.len()),
         LabelValues::Number { .. } => "not a number, but every label must be numeric".into(),
         LabelValues::Count { .. } => "not a count: expected a non-negative integer".into(),
-        LabelValues::NextToken => "no label".into(),
+        LabelValues::NextToken => "not a label: this job has no label column".into(),
     }
 }
 

@@ -136,7 +136,7 @@ pub(super) fn non_finite_records_contribute_exact_zeros(config: &SuiteConfig<'_>
             let parameters = &case.parameters;
             let total = case.trainer.clipped_gradient_sum(parameters, &records.batch(), 0.5);
             let total = total.expect("non-finite values should not cause an error with clipping");
-            assert_eq!(total.non_finite, 2, "non-finite records must be counted, but not padding");
+            assert_eq!(total.non_finite, 2, "must count non-finite records but not padding rows");
             assert!(total.sum == expected, "non-finite records must contribute exact zeros");
             let unclipped = case.trainer.gradient_sum(parameters, &records.batch());
             assert_eq!(

@@ -1,8 +1,8 @@
 //! [`Trainer`] for boosted trees, in plain Rust.
 //!
 //! A round sums the records' gradients on each side of candidate splits that all parties share. Sums are in fixed
-//! point, so they do not depend on record order or thread count, and each record's contribution is exact. The trainer
-//! must not depend on data sources, noise or peers.
+//! point, so they do not depend on record order or thread count, and adding up the rounded contributions causes no
+//! further rounding error. The trainer must not depend on data sources, noise or peers.
 
 mod binned;
 mod counts;
@@ -208,7 +208,7 @@ impl Trainer for TreesTrainer {
         Ok(Some(sum_round(round, records, units, labels, self.threads)))
     }
 
-    /// Counts the records in each bin of each column, by outcome.
+    /// Computes a histogram of the outcomes and of each column. The counts of categorical columns are split by outcome.
     fn table_counts(
         &mut self,
         table: &Dataset,

@@ -151,7 +151,7 @@ fn a_round_sums_the_contrasts_of_all_gradients() {
 }
 
 #[test]
-fn a_greedy_round_sums_histograms_and_leaves_whatever_the_threads() {
+fn greedy_round_computes_histograms_and_leaf_sums_for_any_thread_count() {
     let (job, trainer, parameters) =
         train_four_rounds(&without_noise(JOB).replace(", trees_per_round = 4", ""), 300);
     let (inputs, labels) = rows(9000);
@@ -344,7 +344,7 @@ fn removing_a_unit_changes_the_sum_by_at_most_the_clip_norm() {
 }
 
 #[test]
-fn attribution_features_are_the_branches_taken_at_the_last_splits() {
+fn attribution_features_are_the_branches_taken_in_the_newest_trees() {
     let (job, mut trainer, parameters) = train_four_rounds(JOB, 300);
     let (inputs, spec) = (rows(300).0, job.spec());
     let rows = Rows::new(&inputs, 4).unwrap();

@@ -300,7 +300,7 @@ impl Control for ControlService {
         {
             let problem = format!(
                 "job {} trains a model: its evidence is available only to an operator or an auditor, so that a job's \
-                 author is not its verifier. Researchers get the evidence of queries",
+                 author is not its verifier. Researchers can export evidence only for queries",
                 job.id
             );
             return Err(Status::permission_denied(problem));

@@ -1,7 +1,8 @@
 //! Defaults for jobs that involve older software: an agency's node, the aggregator, or the job that is continued.
 //!
-//! A job file that names no newer setting runs with the defaults that all the software involved supports. Each function
-//! changes only settings that the file omits, and returns a note for the submitter if the job loses a newer default.
+//! Unless its file has a setting that requires newer software, a job runs with the defaults that all the software
+//! involved supports. Each function changes only settings that the file omits, and returns a note for the submitter if
+//! the job loses a newer default.
 
 use std::collections::BTreeMap;
 

@@ -74,7 +74,8 @@ pub struct QueryRequest<'a> {
     /// A hash prefix of the study under which the query runs.
     pub study: Option<&'a str>,
     /// The project's name, or the string `"none"` to run outside any project. The default is the study's project.
-    /// Failing that, if exactly one of the user's open projects has the dataset, that project is used.
+    /// Failing that, if the user belongs to exactly one project that has the dataset and has not ended, that project is
+    /// used.
     pub project: Option<&'a str>,
 }
 

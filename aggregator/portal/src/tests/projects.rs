@@ -234,11 +234,11 @@ async fn call(
             unary!(close_study, v1::CloseStudyRequest { study: hex::decode(study).unwrap() })
         }
         "ListProjects" => streaming!(list_projects, v1::ListProjectsRequest {}),
-        // `projects::tests` covers `SearchCatalogue` and `RequestAccess`. `IssueToken`, `Revoke`, `WaiveModel` and
-        // `ChangeProject` are for operators only.
+        // The control plane's `projects::tests` covers `SearchCatalogue` and `RequestAccess`. `IssueToken`, `Revoke`,
+        // `WaiveModel` and `ChangeProject` are for operators only.
         "ListAgencies" | "OpenPortal" | "SearchCatalogue" | "RequestAccess" => return None,
         "IssueToken" | "Revoke" | "WaiveModel" | "ChangeProject" => return None,
-        // `notifications::tests` covers project isolation for this call.
+        // The control plane's `notifications::tests` covers project isolation for this call.
         "Notifications" => return None,
         other => panic!("{other} has no project isolation test"),
     })

@@ -33,7 +33,7 @@ impl FollowMetrics {
             failures: set.register("follow_failures", "Failed deliveries to a target"),
             dropped: set.register(
                 "follow_dropped_entries",
-                "Entries that a target or recipient has refused permanently",
+                "Entries that a target or mail recipient has refused permanently",
             ),
         }
     }

@@ -1,8 +1,8 @@
 //! Descriptive analyses, which take a single round: the counts behind Kaplan-Meier curves, and the sums behind a "Table
 //! 1" (baseline characteristics by group).
 //!
-//! Both add each record to the sums (cells) of its group. [`Encoding`] applies survey weights, makes each person count
-//! once, and scales the result to a norm of at most 1.
+//! Both add each record to the sums (cells) of its group. [`Encoding`] applies survey weights, averages each person's
+//! records, and scales the result to a norm of at most 1.
 
 mod encoding;
 mod factor;

@@ -12,7 +12,8 @@ use super::interval::z_score;
 /// Maximum number of groups in a calibration curve.
 pub const CURVE_BINS: usize = 10;
 
-/// A mean prediction may differ from the observed mean by this share of [`Mean::new`]'s scale.
+/// A mean prediction may differ from the observed mean by this fraction of the outcome's typical magnitude (`scale` in
+/// [`Mean::new`]).
 const MEAN_TOLERANCE: f64 = 0.15;
 
 /// Largest acceptable mean distance of the calibration curve from the diagonal, after subtracting each group's error

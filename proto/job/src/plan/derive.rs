@@ -81,7 +81,8 @@ impl Plan {
         };
         // Each attempt advances a node's key chains by one step, and a key epoch allows only `MAX_STEPS_AHEAD` steps.
         let schedule = Schedule::from_spec(spec, is_continuation);
-        // `schedule.checks` is the number of fairness rounds.
+        // This is an upper bound. In a training job, which has no query rounds, the first term allows for the
+        // statistics round. `schedule.checks` is the number of fairness rounds.
         let non_training_rounds = u64::from(schedule.queries.max(1))
             + u64::from(schedule.evaluations.max(1))
             + u64::from(schedule.checks);

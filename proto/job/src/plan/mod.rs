@@ -33,9 +33,9 @@ use crate::spec::TrainingSpec;
 /// Maximum records per node and job: the limit up to which [`FLOAT_ERROR`] holds for grouped summation.
 pub const MAX_RECORDS_PER_NODE: u64 = 50 << 20;
 
-/// Maximum text windows per node and job: the limit up to which [`FLOAT_ERROR`] holds. No realistic dataset may come
-/// near this limit, whatever window size the job chooses. Otherwise, the lengths of all earlier texts would determine
-/// whether a text's windows are dropped.
+/// Maximum text windows per node and job: the limit up to which [`FLOAT_ERROR`] holds. The limit must stay far above
+/// the window count of any realistic dataset, whatever window size the job chooses. Otherwise, the lengths of all
+/// earlier texts would determine whether a text's windows are dropped.
 pub const MAX_WINDOWS_PER_NODE: u64 = 1 << 24;
 
 /// Bound eta on how much floating-point error in a node's sum can increase the sensitivity, relative to the clip norm

@@ -28,7 +28,7 @@ pub(super) trait Phase {
         true
     }
 
-    /// Validates and records a response. The caller has checked that the node has not dropped out or been excluded and
+    /// Validates and records a response. The caller has checked that the node has not dropped out or been evicted and
     /// that the message belongs to this phase.
     fn accept(
         &mut self,
@@ -121,7 +121,7 @@ pub(super) struct AttemptState {
     pub(super) ctx: Digest,
     pub(super) cohort: NodeSet,
     pub(super) shape: Shape,
-    /// The nodes of the cohort that have not dropped out or been excluded.
+    /// The nodes of the cohort that have not dropped out, been left out or been evicted.
     pub(super) present: NodeSet,
     pub(super) evicted: NodeSet,
     /// The encoded messages accepted so far, for detecting and proving equivocation.

@@ -44,7 +44,7 @@ pub struct Fixture {
     /// The frames that the nodes sent during epoch setup, each with its sender.
     pub setup_to_server: Vec<(NodeIndex, Vec<u8>)>,
     /// The frames that the aggregator sent during epoch setup.
-    pub setup_of_server: Vec<Vec<u8>>,
+    pub setup_from_server: Vec<Vec<u8>>,
     pub certificate: ResultQc,
 }
 
@@ -200,7 +200,7 @@ impl Fixture {
             limits: Limits::for_members(NODES),
             setup_start: setup.from_server[0].clone(),
             setup_to_server: setup.to_server,
-            setup_of_server: setup.from_server,
+            setup_from_server: setup.from_server,
             to_node: Vec::new(),
             to_server: Vec::new(),
             certificate: ResultQc {
@@ -321,7 +321,7 @@ impl Fixture {
         let (context, reason) = (hash("ctx", &[]), AbortReason::TooFewUploads);
         let abort = Abort { context, reason, have: 2, need: 3, blamed, signature: [0; 64] };
         let abort = ServerMessage::from(abort.signed_by(&self.aggregator)).encode();
-        self.setup_of_server.iter().chain(&self.to_node).cloned().chain([abort]).collect()
+        self.setup_from_server.iter().chain(&self.to_node).cloned().chain([abort]).collect()
     }
 
     /// Returns encoded `Evidence` of every kind, built from honest frames, so that it proves no misbehaviour. Byte 2 of

@@ -18,8 +18,8 @@ const BLOCK_COUNT: usize = 100;
 pub(super) type ValidationSplit = (Vec<u32>, Vec<u32>);
 
 /// Returns, for each row of these agencies, its person's pseudo-random position between 0 and 1. Rows whose position is
-/// below the validation fraction are held out. Returns `None` unless the scenario partitioned by person and the job has
-/// no person column.
+/// below the validation fraction are held out. Returns `None` if the scenario does not partition the data by person, or
+/// if the job has its own person column.
 pub(super) fn person_positions(
     tables: &Tables,
     agencies: &[usize],

@@ -76,7 +76,7 @@ fn submit(args: &SweepArgs) -> Result<()> {
     let tasks = sweep.tasks();
     if let Some(path) = &cluster.kubernetes {
         kubernetes::write(&sweep, path)?;
-        println!("{tasks} tasks  kubectl create -f {}", quoted(path));
+        println!("{tasks} tasks; start them with: kubectl create -f {}", quoted(path));
         return Ok(());
     }
     let submitted = slurm::submit(&sweep)?;

@@ -124,7 +124,7 @@ fn select(plan: Vec<(Cell, Vec<Cell>)>, names: &[String]) -> Result<Vec<Cell>> {
     }
     if let Some(unknown) = names.iter().find(|name| !all_names.contains(name)) {
         bail!(
-            "there is no cell `{unknown}` in this run; --cells takes some of: {}",
+            "there is no cell `{unknown}` in this run; --cells accepts: {}",
             all_names.join(", ")
         );
     }

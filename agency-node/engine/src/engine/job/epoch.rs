@@ -56,7 +56,7 @@ enum Stage {
 }
 
 impl JobKeys {
-    /// Restores the keys and the last answered epoch after a restart.
+    /// Restores the keys and the last answered epoch after the node restarts.
     pub(in crate::engine) fn from_stored(
         keys: Option<NodeEpoch>,
         answered: Option<(u32, u8)>,

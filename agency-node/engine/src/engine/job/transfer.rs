@@ -81,8 +81,9 @@ impl ActiveJob {
             Ok(Some(ReceivedState { state, certificate })) => {
                 let round = self.state.completed;
                 out.push(Output::Note(format!("caught up with the job at round {round}")));
-                // This node's pending vector may be in the certified sum even though the node missed the end of that
-                // round.
+                // This node's last upload may be in the certified sum even though the node missed the end of that
+                // round. If so, apply the pending update of its client state (SCAFFOLD control variate or personalised
+                // tensors).
                 let client_state = self.settle_client_state();
                 let job = self.hash_hex();
                 out.push(Output::Persist(StateChange::State {

@@ -34,7 +34,7 @@ struct Failures {
 /// The hook's next action.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum HookAction {
-    /// Call the program for this job.
+    /// Call the program for this request.
     Call(PendingRequest),
     /// Wait for this duration, or until a new request arrives.
     Wait(Duration),

@@ -31,7 +31,7 @@ impl TableLocationArgs {
 
 /// Returns the `new` mapping with the worksheet, archive member and fixed-width layout of the `stored` one, unless
 /// `new` sets them itself or names a file format. Without these settings, a different table would be read from the
-/// file.
+/// file. If `stored` has any of the three, `lines_above` is inherited in the same way.
 pub(super) fn inherit_table_location(
     new: Option<String>,
     stored: Option<&str>,

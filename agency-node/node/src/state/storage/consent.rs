@@ -36,7 +36,7 @@ pub enum Change<'a> {
         /// The decision.
         decision: &'a Decision,
     },
-    /// The client state of a finished job is deleted.
+    /// A finished job's client state (what the agency keeps privately, such as personalised layers) is deleted.
     DeleteClientState(&'a str),
     /// A dataset is withdrawn.
     Withdraw(&'a WithdrawnRow),

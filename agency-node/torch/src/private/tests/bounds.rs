@@ -11,7 +11,7 @@ use crate::private::{Init, Parameters, Tape, models};
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// The sum over one unit is its clipped gradient.
+    /// The batch holds a single privacy unit, so the gradient sum equals that unit's clipped gradient.
     #[test]
     fn one_units_sum_is_within_the_clip(
         seed in 0u64..1000, clip in 1e-6f64..10.0, log10_scale in -3f64..3.0, rms in any::<bool>(),

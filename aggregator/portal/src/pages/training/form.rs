@@ -273,7 +273,7 @@ impl Form<'_> {
             || FURTHER_FIELDS.iter().any(is_used)
             || problem_of(self.field_error, "job").is_some();
         let families = [
-            ("", "Boosted trees, unless another model is more widely allowed"),
+            ("", "Boosted trees, unless more agencies allow another model family"),
             ("mlp", "Neural network"),
             ("cox", "Cox model, for time-to-event data"),
         ];
@@ -289,7 +289,7 @@ impl Form<'_> {
             "For a survival model: the column with each record's follow-up time (--duration).";
         let exposure = "For a count target: the column with the time or amount over which events were counted \
             (--exposure).";
-        let person = "Needed where budgets protect persons with several records. Ask the contact on the dataset card for the \
+        let person = "Needed if the dataset's privacy unit is a person. Ask the contact on the dataset card for the \
          column's name (--person).";
         html! {
             details open[is_open] {

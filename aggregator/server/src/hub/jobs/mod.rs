@@ -227,7 +227,7 @@ impl Hub {
                 return Err(error);
             }
             Err(error) => self.set_aside(&job.id, Some(&job.spec), &error),
-            // The job failed before it had a runner to update the metrics.
+            // The job failed during startup, before its task created the `Runner` that normally updates the metrics.
             Ok(Exit::Ended(_)) if hash.is_none() && !job.spec.is_query() => {
                 self.metrics.job_ended(false);
             }

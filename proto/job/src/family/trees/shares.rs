@@ -66,7 +66,7 @@ fn number_shares(cuts: &[f32], bins: usize) -> Vec<f64> {
 }
 
 /// Estimates each category's share from the column's cuts. `ranks` gives each category's position when the categories
-/// are sorted by outcome. Each cut is the first rank to the right of a quantile.
+/// are sorted by their outcome rates (see `forest.rs`). Each cut is the first rank to the right of a quantile.
 fn category_shares(cuts: &[f32], ranks: &[f32]) -> Vec<f64> {
     let counts = cuts_per_boundary(cuts.iter().map(|cut| cut - 1.0), ranks.len() - 1);
     let by_rank = shares_between(&counts, |_| 0.5);

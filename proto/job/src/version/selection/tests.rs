@@ -94,8 +94,8 @@ fn modes_silo_and_none_always_have_headroom() {
     }
 }
 
-/// Counts that determine a model must not be clamped. A job that continues another inherits the earlier job's feature
-/// means, and so has no statistics round to clamp.
+/// Counts that affect the trained model or the fairness verdict must not be clamped. A job that continues another
+/// inherits the earlier job's feature means, and so has no statistics round to clamp.
 #[test]
 fn headroom_is_required_if_clamping_would_corrupt_model_or_verdict() {
     let needs = |text: &str, records, is_continuation| {

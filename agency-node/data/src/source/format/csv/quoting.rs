@@ -48,7 +48,8 @@ pub struct QuoteEvidence {
     /// A row that would be read differently if a backslash were an escape.
     pub literal_backslash: Option<u64>,
     /// A multi-line row whose lines all look like rows, as they do between two stray marks. It is recorded only when
-    /// the file is read with a stored [`Quoting`].
+    /// the file is read with [`Quoting::Standard`] or [`Quoting::Backslash`], whether set explicitly or inferred
+    /// earlier.
     pub row_like_text: Option<u64>,
 }
 

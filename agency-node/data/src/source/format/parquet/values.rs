@@ -85,7 +85,8 @@ impl Kind {
     }
 }
 
-/// A coarse classification of a column, which captures the type changes that alter how cells are read.
+/// A column's type in one file, reduced to the distinctions that affect how cells are read. It is compared with the
+/// column's type in the table's other files, and with the type that was stored for the column earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ColumnClass {
     /// The null type, which some writers use for a column without values.

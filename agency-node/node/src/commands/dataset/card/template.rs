@@ -22,7 +22,7 @@ email = ""
 # Codes of the GA4GH Data Use Ontology. permission: GRU, HMB, DS:MONDO:0005148, POA or NRES
 [terms]
 permission = ""
-modifiers = []                            # such as "NCU" (no commercial use), "IRB" (ethics approval), "TS:12" (12 months)
+modifiers = []                            # such as "NCU" (no commercial use), "IRB" (ethics approval), "TS:12" (use for at most 12 months)
 
 # Numeric and date columns may have bounds, and categorical columns a list of values. Both must be public knowledge, never
 # taken from the records: number = { min = 0, max = 120, unit = "years" }    category = { values = ["f", "m"] }
