@@ -238,7 +238,8 @@ fn folder_of_documents_is_read_as_a_text_dataset() {
         &["new", "documents", "--base", "small", "--site", "label", "--out", "job"],
     );
     let plan = run_and_capture(folder, &["check-config", "job/scenario.toml"]);
-    // The other 6 of the 30 documents are held out for testing.
+    // The column `label` holds each document's subfolder name, so `--site label` gives three agencies. Of the 30
+    // documents, 6 are held out for testing.
     assert!(plan.contains("3 agencies, 24 declared records"), "{plan}");
 }
 

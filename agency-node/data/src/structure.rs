@@ -9,9 +9,9 @@ use tributary_job::plan::MAX_RECORDS_PER_NODE;
 use crate::error::DataError;
 use crate::source::{self, ReadOptions, Row, Table};
 
-/// Checks that a file has a UTF-8 header, at least one row, no unreadable row (one whose number of cells differs from
-/// the header's or, in a JSON file, one that is not an object), and at most [`MAX_RECORDS_PER_NODE`] rows. Returns the
-/// number of rows.
+/// Checks that a file has a UTF-8 header and from 1 to [`MAX_RECORDS_PER_NODE`] rows, all readable. A row is unreadable
+/// if its number of cells differs from the header's or, in a JSON file, if it is not an object. Returns the number of
+/// rows.
 ///
 /// # Errors
 /// [`DataError`], which must not leave the agency.

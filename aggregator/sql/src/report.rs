@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_keeps_codes_as_text_and_names_the_columns_of_an_empty_answer() {
+    fn report_keeps_leading_zeros_in_labels_and_names_the_columns_of_an_empty_answer() {
         let count = Figure { value: Some(20.0), within: Some((10.0, 30.0)) };
         let row = vec![AnswerValue::Group(Label::Text("01".into())), AnswerValue::Figure(count)];
         let mut answer = Answer { columns: vec!["zip".into(), "n".into()], rows: vec![row] };

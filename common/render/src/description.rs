@@ -1,7 +1,8 @@
 //! Format-independent report sections with label-value pairs (facts), paragraphs, lists, warnings and tables. They can
 //! be rendered for a terminal, as Markdown and as HTML.
 //!
-//! Callers specify content, not appearance. Text may be untrusted, and is escaped in every format.
+//! Callers specify content, not appearance. A [`Text`] may be untrusted, and is escaped in every format. Section
+//! titles, fact labels, commands and SVG markup must be trusted, because not every format escapes them.
 
 use std::fmt;
 use std::ops::Range;

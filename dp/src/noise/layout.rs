@@ -54,7 +54,7 @@ pub(super) fn table_radius(table_sigma: f64) -> u32 {
 const ULP_128: f64 = 1.0 / (18_446_744_073_709_551_616.0 * 18_446_744_073_709_551_616.0);
 
 /// A conservative bound on a table's total variation: half the sum of the errors in all probabilities. The errors are
-/// 2^-128 per table entry, twice that for the sample value 0, and the mass of the omitted tails.
+/// 2^-128 per table entry, 2^-127 for the sample value 0, and the mass of the omitted tails.
 fn table_variation(table_sigma: f64) -> f64 {
     (2.0 * f64::from(table_radius(table_sigma)) + 8.0) * ULP_128
 }

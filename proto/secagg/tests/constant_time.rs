@@ -240,8 +240,8 @@ fn table_multiplication_is_detected_as_a_leak() {
     });
 }
 
-/// A source check that complements the statistics: the field arithmetic has no table, and every index, branch and loop
-/// bound in it depends only on public values, such as the shares' x-coordinates.
+/// A source check that complements the statistics: the field arithmetic has no lookup table. Only review can establish
+/// that its indices, branches and loop bounds depend on public values alone.
 #[test]
 fn shamir_source_has_no_lookup_table() {
     let source = include_str!("../src/shamir.rs");

@@ -1,4 +1,4 @@
-//! Tests a malicious aggregator between the *grant* (the list of nodes that may upload) and the upload, and
+//! Tests an aggregator that misbehaves between the *grant* (the list of nodes that may upload) and the upload, and
 //! out-of-order calls by the code that drives a node's state machine. A *turn* asks one node to start or resume its
 //! upload. A node releases only one vector, and only after the privacy budget charge.
 

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::digest::has_digest;
 use crate::files;
 
-/// The folder. It need not exist yet.
+/// The download cache. Its folder need not exist yet.
 #[derive(Debug, Clone)]
 pub struct Cache(PathBuf);
 

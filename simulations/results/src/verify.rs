@@ -176,7 +176,7 @@ impl fmt::Display for Verdict {
         }
         writeln!(
             f,
-            "record      {} entries: hash chain and aggregator's signatures are valid; head {}",
+            "job log     {} entries: hash chain and aggregator's signatures are valid; head {}",
             job_log.head.length, job_log.head.hash
         )?;
         let (rounds, quorum) = (job_log.rounds.len(), plan.thresholds.quorum);
@@ -231,7 +231,7 @@ impl fmt::Display for Verdict {
         if !self.withdrawn.is_empty() {
             writeln!(
                 f,
-                "withdrawn   the dataset, by {}: no job uses it there again, and models trained on it are unchanged",
+                "withdrawn   {} withdrew the dataset: no job can use it there again, but trained models are unchanged",
                 self.withdrawn.join(", ")
             )?;
         }

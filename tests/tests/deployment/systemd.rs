@@ -57,7 +57,7 @@ fn units_are_valid_and_expose_no_more_than_the_guides_say() {
 /// The node's unit and `cargo xtask bench` must use the allocator settings of simulations. The aggregator's unit has
 /// its own settings, which `large_model.py` must use too.
 #[test]
-fn units_and_benchmarks_set_the_allocator_as_simulations_do() {
+fn units_and_benchmarks_use_matching_allocator_settings() {
     let (name, value) = tributary_process::ALLOCATOR;
     let root = tributary_tests::root();
     let aggregator = tributary_launcher::AGGREGATOR_ALLOCATOR.1;

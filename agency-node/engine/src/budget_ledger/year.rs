@@ -24,7 +24,7 @@ pub struct YearlySpending {
     pub committed: f64,
     /// Like `committed`, but including the reservation of the job for which the forecast is made.
     pub committed_with_job: f64,
-    /// Epsilon of the smallest possible release.
+    /// The lowest epsilon that the account can report for one noisy sum, however large the noise.
     pub min_epsilon: f64,
     /// The delta at which these epsilons are computed.
     pub delta: f64,

@@ -6,9 +6,9 @@ pub const FILE: &str = "node.db";
 /// The version, name and SQL of each migration in `migrations/`. Released migrations, including their names, never
 /// change; see each SQL file for what it does. `book` is the budget ledger, `control` is the SCAFFOLD control variate,
 /// `start` is the initial state of a job that continues another, `halt` is the reason why the node refuses to connect,
-/// `follow` tracks sent notifications, `own` holds the tensors that stay at the agency, `shelf` means retired datasets,
-/// `told` records that the `on_request` hook succeeded, and `counted` holds the heads of this agency's other ledgers
-/// whose charges were imported with `budget absorb`.
+/// `follow` tracks sent notifications, `own` holds the tensors that stay at the agency, `pieces` holds the chunks of
+/// large values, `shelf` means retired datasets, `told` records that the `on_request` hook succeeded, and `counted`
+/// holds the heads of this agency's other ledgers whose charges were imported with `budget absorb`.
 pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (1, "initial", include_str!("../../migrations/0001_initial.sql")),
     (2, "answered epoch", include_str!("../../migrations/0002_answered_epoch.sql")),

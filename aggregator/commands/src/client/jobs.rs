@@ -25,8 +25,8 @@ impl Client {
     ) -> anyhow::Result<(String, Vec<String>)> {
         let (mut resolved_spec, mut notes) = (spec.clone(), Vec::new());
         if spec.open.any() {
-            // An older aggregator cannot choose defaults for the settings that the job file omits (`open`), and runs
-            // the job with the values chosen here.
+            // An older aggregator cannot choose defaults for the settings that the job file omits (`spec.open`), so the
+            // client chooses values for it here.
             notes.extend(older_software::limit_to_older_aggregator(&mut resolved_spec));
             let search = CatalogueSearch::Words(Text::clipped(&spec.dataset));
             let offered = self.catalogue(search).await?.into_iter().map(|offer| {

@@ -77,7 +77,7 @@ impl PortalClient {
             match self.post_form(codes::POLL_PATH, ("secret", &authorisation.secret)) {
                 Ok(PollResponse::Waiting) => last_error = None,
                 Ok(PollResponse::Denied) => {
-                    bail!("this command was denied at the portal; nothing was changed")
+                    bail!("the sign-in request was denied at the portal; nothing was changed")
                 }
                 Ok(PollResponse::Over) => break,
                 Ok(PollResponse::Allowed { token, aggregator }) => {

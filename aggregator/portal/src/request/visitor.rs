@@ -106,7 +106,8 @@ pub fn how_to_sign_in() -> Markup {
             li { "if you have a client certificate, create the link with " code { "aggregator portal --identity DIR" } }
             li { "otherwise, an operator creates the link with " code { "aggregator role link" } }
         }
-        // Browsers omit the session cookie when they come from another site, but send it for this same-site link.
+        // Browsers omit the session cookie when the visitor arrives from another site, but send it for this same-site
+        // link.
         p { "Are you signed in already? " a href="" { "Open this page again" } "." }
     }
 }

@@ -65,7 +65,8 @@ async fn page_shows_absent_agencies_expiries_versions_people_and_projects() {
     for (agency, seed, days) in [("due", 20, 3), ("soon", 21, 20), ("later", 22, 80)] {
         enrol(&site.store, agency, seed, now + days * SECONDS_PER_DAY + 3600, 90).await;
     }
-    // `later` connects with an HTML script as its software version, and `va` disconnects.
+    // `later` connects with an HTML script as its software version, and `va`, which has no valid certificate in the
+    // fixture, disconnects.
     let session = ConnectedAgency { agency: "later".into(), since: 1, software: SCRIPT.into() };
     site.store.change_connected("", &[session], Some(&["va".to_owned()])).await.unwrap();
     let page = site.get("/operations", &bob).await;

@@ -1,6 +1,6 @@
 //! Round-robin ordering of queries by submitter, so that one user's many queries do not delay other users.
 //!
-//! The order is independent of agencies and is not persisted across restarts.
+//! All queries share one order, whichever agencies they are sent to. The order is not persisted across restarts.
 
 use std::collections::HashMap;
 

@@ -221,7 +221,8 @@ mod tests {
             store.put_answer(&hash, &answer).await.unwrap();
             assert_eq!(store.unnotified_events().await.unwrap().len(), 1);
 
-            // The rate limit `(0, 2)` allows 2 addresses in a window that began after time 0.
+            // The last argument is the rate limit `(since, max_requests)`. The request count is reset if counting began
+            // at or before `since`.
             assert!(store.request_address(ADA, "a@x.example", 100, (0, 2)).await.unwrap());
             store.put_address_code(ADA, "a@x.example", Some([1; 32])).await.unwrap();
             assert!(store.request_address(ADA, "b@x.example", 101, (0, 2)).await.unwrap());

@@ -1,6 +1,6 @@
 //! Privacy-loss distributions, which have two uses. The first is *prices*: privacy costs that may be added up in a
-//! privacy budget (an *account*) even if jobs are chosen adaptively. The second is a numerical ESTIMATE of epsilon that
-//! accompanies the Renyi bound.
+//! privacy budget (an *account*) even if jobs are chosen adaptively. The second is a numerical *estimate* of epsilon
+//! that accompanies the Renyi bound.
 //!
 //! The loss of one release is put on a grid so that the discretised loss dominates the true loss: every rounding goes
 //! towards more loss. `filter` derives the prices for an account, with proofs, so these prices may be charged to a

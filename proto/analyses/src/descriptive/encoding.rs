@@ -1,5 +1,6 @@
 //! Builds a privacy unit's contribution to a descriptive analysis, applying survey weights and averaging each person's
-//! records. A cell is one of the sums that the analysis releases.
+//! records. A cell is one of the sums that the analysis releases, and an *amount* is what one record adds to a cell
+//! before weighting and scaling.
 //!
 //! The vector starts with a block of all cells. If there is a weight column, a second block repeats them with squared
 //! weights, from which the sampling variance is computed. The last element counts the units without a usable record.

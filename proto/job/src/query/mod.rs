@@ -108,7 +108,7 @@ pub struct Person {
 }
 
 impl QuerySpec {
-    /// Returns the distinct table columns that the query reads, except the person identifier.
+    /// Returns the distinct dataset columns that the query reads, except the person identifier.
     pub fn sources(&self) -> BTreeSet<&str> {
         self.columns.iter().map(|(name, column)| column.source(name)).collect()
     }
@@ -129,7 +129,7 @@ impl QuerySpec {
 }
 
 impl Column {
-    /// Returns the underlying table column for the query column `name`.
+    /// Returns the underlying dataset column for the query column `name`.
     pub fn source<'a>(&'a self, name: &'a str) -> &'a str {
         match self {
             Self::Time { column, .. } => column,

@@ -47,7 +47,7 @@ impl Scratch {
 impl fmt::Debug for Scratch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.open {
-            Some(_) => write!(f, "Scratch(from {} bytes on)", self.min_bytes),
+            Some(_) => write!(f, "Scratch(spills values of at least {} bytes)", self.min_bytes),
             None => f.write_str("Scratch(memory)"),
         }
     }

@@ -162,7 +162,7 @@ impl RefusalCode {
 }
 
 codes! {
-    /// Why a node has left a round attempt or a job.
+    /// Why a node has dropped out of a job, or out of one attempt at a round.
     ReportCode {
         /// The dataset's budget does not cover another attempt.
         BudgetSpent = "budget-spent",

@@ -43,8 +43,8 @@ pub(crate) fn target(
              classes, and numbers with --kind number. To tune a language model on texts, name the model with --base"
         )
     };
-    // A value is common if enough persons share it. More than `max` values pass this check if at least half are common,
-    // because dropping the rare ones below may leave few enough classes.
+    // A value is common if enough persons share it. A column with more than `max` distinct values passes this check if
+    // at least half of them are common, because dropping the rare ones below may leave few enough classes.
     let common = values.iter().filter(|value| request.threshold.admits(value));
     if !column.has_all_values || (values.len() > max && common.count() * 2 < values.len()) {
         return Err(too_many());

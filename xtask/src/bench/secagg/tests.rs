@@ -1,5 +1,5 @@
 //! Tests of the selection of benchmark cells (each a program with fixed arguments), and of the metrics derived from
-//! sample output.
+//! sample output. The `virtual` benchmark runs many nodes in one process.
 
 use super::*;
 

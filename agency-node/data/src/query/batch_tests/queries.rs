@@ -34,7 +34,9 @@ const FILTERS: [&str; 4] = ["# != 1", "not missing(#)", "# > 1 or missing(@) or 
 const COLUMN_FORMATS: [&str; 5] =
     ["decimal = ','", "decimal = '.'", "date = 'D/M/YYYY'", "date = 'YYYYMMDD'", "truth = true"];
 
-/// Returns a random mapping for a file with these columns, and the resulting column names.
+/// Returns a random mapping for a file with these columns, and the resulting column names. The mapping's `[found]`
+/// section holds the detected file format, and `[found.texts]` is the `TextRule` for quoted CSV cells that span several
+/// lines.
 pub(super) fn mapping(
     random: &mut CaseGenerator,
     source_columns: &[String],

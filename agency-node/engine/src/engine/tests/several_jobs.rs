@@ -196,7 +196,8 @@ fn restart_resumes_both_jobs_and_hello_lists_the_running_job_first() {
         federation.agree_keys(epoch)
     });
     assert_eq!(hello(&mut federation).training_jobs, 2);
-    // Restart under a policy that now allows only one job.
+    // Restart under a policy that now allows only one job. Both accepted jobs still continue. The less recently active
+    // one also appears in `waiting_jobs`, so that the aggregator tells the node if that job has ended.
     federation.restart(0);
     for (running_job, other) in [(0, 1), (1, 0)] {
         federation.job = jobs[running_job].clone();

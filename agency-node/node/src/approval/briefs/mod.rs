@@ -12,7 +12,8 @@ use crate::consent::{ANY_VERSION, ApprovalSummary};
 pub use job::job_sections;
 pub use study::{study_sections, terms_section};
 
-/// Renders a request's status and the time of its first offer. `warnings` describe problems with the dataset's table.
+/// Renders a request's status and the time at which this node first received the request from the aggregator.
+/// `warnings` describe problems with the dataset's table.
 pub fn status_section(state: &str, why: &str, first_offered: &str, warnings: &[String]) -> Section {
     let facts = [("state", state), ("why", why), ("first offered", first_offered)];
     Section::new("Status").facts(facts).warn(warnings)

@@ -195,7 +195,7 @@ pub(super) async fn register_dataset(
         if !same || !has_same_budget(&ledger, name, budget) {
             bail!(
                 "a dataset {name} is already registered, with another file, count or budget; these settings cannot be \
-                 changed. If the count was a mistake, `dataset declare` corrects it"
+                 changed by adding it again. If the count was a mistake, `dataset declare` corrects it"
             );
         }
         // Ignore the detected format, which an older registration may lack.
@@ -301,7 +301,7 @@ async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyho
         };
         if overlap_fraction >= duplicates::OVERLAP_THRESHOLD {
             eprintln_hint!(
-                "warning: {:.0} % of the rows of the smaller table are in {} too. If these are the same people, they \
+                "warning: {:.0} % of the smaller table's rows are in both {name} and {}. If these are the same people, they \
                  now have two budgets, and no budget limits the combined privacy loss: `agency-node dataset \
                  share-budget {name} --with {}` merges the budgets",
                 overlap_fraction * 100.0,

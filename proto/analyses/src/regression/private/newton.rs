@@ -61,10 +61,10 @@ pub(super) struct Measurement {
     pub matrix_noise: f64,
 }
 
-/// The state of the iteration. For two terms with the same indicators, `ridge` holds the mean of their product among
-/// the rows that have these levels, and it is 0 elsewhere, including for the baseline's parameters. `cell_products` is
-/// like `ridge`, but treats binary numeric inputs as indicators too. `trace_clip` bounds the trace of one unit's
-/// information matrix.
+/// The state of the iteration. `ridge` regularises the information matrix before whitening. If two terms contain
+/// indicators of the same category levels, their entry is the mean of their product over the rows with those levels.
+/// All other entries are 0, including those of the baseline's parameters. `cell_products` is like `ridge`, but treats
+/// binary numeric inputs as indicators too. `trace_clip` bounds the trace of one unit's information matrix.
 #[derive(Debug, Clone)]
 pub(super) struct Newton {
     pub point: Point,

@@ -77,9 +77,9 @@ impl Direction {
     /// Adds a record to the Hessian. `x` is the last layer's input without the 1, and `p` the predicted probability.
     /// Non-finite or wrongly sized inputs add nothing.
     ///
-    /// Every record, held out or not, is passed to both this method and [`Self::add_to_gradient`] with the same vector;
-    /// with held-out records alone, noise would dominate the gap's gradient. Together the two methods add at most 1 in
-    /// L2 norm per record.
+    /// This method and [`Self::add_to_gradient`] write to separate parts of the same vector `out`. Both receive
+    /// training records as well as held-out records, because with held-out records alone, noise would dominate the
+    /// gap's gradient. Together the two methods add at most 1 in L2 norm per record.
     pub fn add_to_hessian(&self, label: bool, x: &[f32], p: f64, out: &mut [f64]) {
         let Some((inputs, curvature)) = self.inputs(x).zip(curvature(p)) else { return };
         // The sensitivity bound holds: the outer product has norm 1, and is scaled by `PRIMARY_WEIGHT` and a curvature

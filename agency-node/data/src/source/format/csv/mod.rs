@@ -57,7 +57,7 @@ pub struct CsvDialect {
     pub lines_above: Option<usize>,
     /// Number of header lines; detected from the first lines.
     pub header_lines: Option<usize>,
-    /// Whether quoted cells may span lines. They may if this is unset.
+    /// Whether quoted cells may span lines. If this is unset, such cells are allowed.
     pub multiline: Option<bool>,
     /// The rule that distinguishes new rows from the continuation lines of a quoted cell. If it is unset, a default
     /// rule applies. Either rule is used only when `multiline` is `Some(true)`; when `multiline` is unset, only the
