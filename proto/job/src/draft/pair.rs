@@ -27,7 +27,7 @@ const EVENT_WORDS: [&str; 14] = [
 const NO_EVENT_WORDS: [&str; 9] =
     ["alive", "living", "survived", "survivor", "cens", "cnsr", "censor", "censored", "censoring"];
 
-/// Words that negate the rest of a value.
+/// Words that negate a neighbouring word.
 const NEGATIONS: [&str; 7] = ["no", "not", "non", "none", "never", "without", "free"];
 
 /// The index of the value that `requested` means, under the spelling rules of a job (`1.0` is `1`, `YES` is `yes`).
@@ -99,7 +99,7 @@ fn with_positive([first, second]: [&str; 2], index: usize) -> Target {
 fn infer_event_index(column: &str, [first, second]: [&str; 2]) -> Option<usize> {
     let yes_index =
         [means_yes(first, second), means_yes(second, first)].iter().position(|is_yes| *is_yes);
-    let scores = [first, second].map(event_score);
+    let scores = [event_score(first)?, event_score(second)?];
     let has_outcome_word =
         |value: &str| split_words(value).iter().any(|word| word_score(word) != 0);
     if yes_index.is_some() && !has_outcome_word(first) && !has_outcome_word(second) {
@@ -114,20 +114,28 @@ fn infer_event_index(column: &str, [first, second]: [&str; 2]) -> Option<usize> 
     (scores[0] != scores[1]).then(|| usize::from(scores[1] > scores[0]))
 }
 
-/// 1 if a value says that the event happened, -1 if it says that it did not, and 0 if it says neither.
-fn event_score(value: &str) -> i32 {
+/// Returns 1 if a value says that the event happened, -1 if it says that it did not, and 0 if it says neither. Returns
+/// `None` if the answer depends on which event is studied, as for "alive, not readmitted" or "dead without relapse".
+fn event_score(value: &str) -> Option<i32> {
     let words = split_words(value);
     let score = words.iter().map(|word| word_score(word)).sum::<i32>().signum();
-    if !words.iter().any(|word| NEGATIONS.contains(&word.as_str())) {
-        return score;
+    let is_negation = |word: &String| NEGATIONS.contains(&word.as_str());
+    if !words.iter().any(is_negation) {
+        return Some(score);
     }
-    // Whether values such as "alive, no relapse" and "dead without relapse" mean an event depends on which event is
-    // studied.
-    if words.iter().filter(|word| word_score(word) != 0).count() > 1 {
-        return 0;
+    // "free" negates the word before it, and every other negation the word after it.
+    let negates_outcome = words.windows(2).any(|pair| match pair {
+        [word, next] if next == "free" => word_score(word) != 0,
+        [word, next] => word != "free" && is_negation(word) && word_score(next) != 0,
+        _ => false,
+    });
+    match words.iter().filter(|word| word_score(word) != 0).count() {
+        // For example "not readmitted".
+        0 => Some(-1),
+        // For example "not censored" or "relapse-free".
+        1 if negates_outcome => Some(-score),
+        _ => None,
     }
-    // "not censored" means an event. Any other negated value, such as "not readmitted", means no event.
-    if score < 0 { 1 } else { -1 }
 }
 
 /// Returns 1 for a word that denotes the event, -1 for one that denotes its absence, and 0 otherwise.
@@ -157,6 +165,8 @@ mod tests {
             ("uncensored", "censored"),
             ("not censored", "censored"),
             ("Recurred", "DiseaseFree"),
+            ("relapse", "relapse-free"),
+            ("event", "no event"),
             ("1", "0"),
             ("1.0", "0.0"),
             // `pandas.read_sas` returns this tiny number for 0.
@@ -176,6 +186,10 @@ mod tests {
             ("status", ["2", "1"]),
             ("status", ["A", "D"]),
             ("status", ["alive", "censored"]),
+            ("status", ["alive_not_readmitted", "readmitted"]),
+            ("status", ["AliveWithoutDisease", "AliveWithDisease"]),
+            ("status", ["alive_no_relapse", "alive_with_disease"]),
+            ("status", ["died_not_in_hospital", "discharged"]),
             ("CNSR", ["0", "1"]),
             ("isCensored", ["yes", "no"]),
             ("alive", ["true", "false"]),
