@@ -229,8 +229,8 @@ pub fn restore_with_state(
         match part.rule {
             RestoreRule::MustBeAbsent if exists => {
                 return refuse(format!(
-                    "{path} already exists: nothing was changed. Stop the service, move that file (with its -wal and \
-                     -shm) away, and keep it"
+                    "{path} already exists: nothing was changed. Stop the service, move that file (with its -wal, \
+                     -shm and -journal files) away, and keep it"
                 ));
             }
             RestoreRule::MustBeAbsent if state.is_some() => {}
